@@ -28,7 +28,7 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.17', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.18', 'dev', '-1.') || '.0', '.')::integer[]
   then
     set local rdq.upgrade_tables = '{}';
     set local rdq.upgrade_functions = on;
@@ -1706,6 +1706,15 @@ begin
 end
 $$;
 
+-- Now: a procedure such as rdq.work is one statement of many transactions, so statement_timestamp() may be an hour old there.
+-- Whatever a claim, a report, a submit or a tick decides by the time uses rdq._now() or clock_timestamp().
+
+create or replace function rdq._now() returns timestamptz
+language sql stable
+return greatest(statement_timestamp(), transaction_timestamp());
+
+comment on function rdq._now() is 'Returns a recent time that does not change during a query, so that an index can search for it.';
+
 -- Mutex: lets only one session in the whole database do a certain thing at a time.
 --
 -- Whoever takes a mutex locks a table until the transaction ends, in a mode that does not block readers and writers.
@@ -2084,9 +2093,9 @@ begin
   if citus_is_coordinator() and to_regclass('rdq.task') is not null and exists (
     select from pg_dist_object o where (pg_identify_object(o.classid, o.objid, o.objsubid)).schema = 'rdq'
   ) then
-    revoke all on all functions in schema rdq from public;
+    revoke all on all routines in schema rdq from public;
     -- The first one has also copied the new functions that the old ones call.
-    revoke all on all functions in schema rdq from public;
+    revoke all on all routines in schema rdq from public;
     -- Older versions of Citus can only forget what has been dropped.
     if to_regprocedure('citus_unmark_object_distributed(oid, oid, integer, boolean)') is not null then
       perform citus_unmark_object_distributed(o.classid, o.objid, o.objsubid, false)
@@ -2128,7 +2137,7 @@ comment on function rdq._doctor_citus() is 'Finds a Citus cluster in which rdq c
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.17';
+return '0.2.18';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
@@ -3816,11 +3825,11 @@ as $$
     rdq._is_set(failure ->> 'hold_lane') or failure ->> 'type' in ('http.403', 'http.429', 'http.503')
   union all
   select w.asked, w.inferred, a.answer -> 'status' in ('403', '429', '503')
-  from rdq._answers(failure -> 'chains') a (answer), rdq._answer_waits(a.answer, statement_timestamp()) w
+  from rdq._answers(failure -> 'chains') a (answer), rdq._answer_waits(a.answer, rdq._now()) w
   union all
   -- A hint may come from any service that the handler calls, and not from that of the lane.
   select w.asked, w.inferred, false
-  from jsonb_path_query(failure, '$.hints[*] ? (exists(@.headers))') h (hint), rdq._answer_waits(h.hint, statement_timestamp()) w
+  from jsonb_path_query(failure, '$.hints[*] ? (exists(@.headers))') h (hint), rdq._answer_waits(h.hint, rdq._now()) w
 $$;
 
 comment on function rdq._failure_waits(jsonb) is
@@ -5397,6 +5406,40 @@ has deleted rows by hand; `rdq.doctor(deep => true)` reports such tasks. An arch
 `presumed` is true if it has succeeded only in that it did not come back. `destination` is where it was sent, or else
 where a redrive would send it; null if it cannot go back to a broker.';
 
+-- Locked lease: tells whether a handler in SQL is still running.
+--
+-- rdq.work cannot renew a lease or its runner's entry while a handler runs. Its transaction locks the lease instead, and no reclaim takes
+-- a locked one. So that lease is in use, whatever its end, as long as the session in the runner's name has the lock. Anybody else's lock
+-- proves nothing: it may be that of a forgotten transaction.
+
+create or replace view rdq._sql_attempts as
+select l.task_id, l.queue, l.runner, l.expires_at, s.pid
+from rdq.lease l
+-- The name is that of _sql_runner().
+cross join lateral (select substring(l.runner from '^rdq[.]work-([0-9]{1,9})-[0-9]+$')::integer) s (pid)
+-- The bound spares a search in lease_by_expiry the messages that are at a broker.
+where l.expires_at < statement_timestamp() + interval '1 year' and case
+  when not starts_with(l.runner, 'rdq.work-') then false
+  -- A standby does not know the sessions of its primary. It knows that all transactions before its oldest open one have ended.
+  when pg_is_in_recovery() then age(l.xmax) <= age(pg_snapshot_xmin(pg_current_snapshot())::xid)
+  -- Every role may read pg_locks. It is read once, and only if there is such a lease.
+  else (s.pid, l.xmax::text) in (
+    select k.pid, k.transactionid::text from pg_locks k where k.locktype = 'transactionid' and k.mode = 'ExclusiveLock'
+  )
+end;
+
+comment on view rdq._sql_attempts is 'The leases whose handlers run in rdq.work at this moment, with the process id of each session.';
+
+create or replace function rdq._sql_session(task_id uuid) returns integer
+language plpgsql stable
+as $$
+begin
+  return (select a.pid from rdq._sql_attempts a where a.task_id = _sql_session.task_id);
+end
+$$;
+
+comment on function rdq._sql_session(uuid) is 'Returns the process id of the session in which rdq.work is running a task; null if there is none.';
+
 -- History: every attempt is a row, which is kept as long as its task.
 --
 -- Attempt numbers and budgets are counted from these rows. So a redrive has no counter to reset, and a crash cannot lose
@@ -5999,6 +6042,7 @@ as $$
 declare
   query constant text := format('select true from %s t where t.ctid = $1 and t.task_id = $2 for update', place);
   locked boolean;
+  pid integer;
 begin
   execute query || ' skip locked' into locked using ticket, task_id;
   if locked is null and ticket is not null then
@@ -6007,7 +6051,11 @@ begin
     begin
       execute query into locked using ticket, task_id;
     exception when lock_not_available then
-      perform rdq._refuse_busy(format('task %s', task_id));
+      pid := rdq._sql_session(task_id);
+      perform rdq._refuse_busy(format('task %s', task_id)) where pid is null;
+      raise sqlstate 'RD010' using
+        message = format('task %s is running in rdq.work, which locks it until its handler ends; nothing was changed', task_id),
+        hint = format('Try again when it has ended. To end the attempt now, and undo its work: select pg_cancel_backend(%s);', pid);
     end;
   end if;
   return coalesce(locked, false);
@@ -6638,6 +6686,7 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
+  is_withdrawal constant boolean := deaths[1].blocks is false;
   buried bigint;
   notices text[];
   lane_queues text[];
@@ -6698,7 +6747,7 @@ begin
         limit 1
       ) end,
       d.lane_id, d.seq,
-      case when d.lane_id is not null then (select rdq._waits_for_dead(q) from rdq.queue q where q.queue = d.queue) end
+      case when d.lane_id is not null then (select rdq._waits_for_dead(q) and not is_withdrawal from rdq.queue q where q.queue = d.queue) end
     from judged d
     returning dead.*
   ),
@@ -6749,7 +6798,9 @@ begin
   if lane_ids is not null then
     perform rdq._wake_lanes(lane_queues, lane_ids);
   end if;
-  if has_events then
+  if is_withdrawal then
+    return;
+  elsif has_events then
     perform rdq._tell_deaths(array(select d.task_id from unnest(deaths) d));
   end if;
   perform rdq._notify('rdq_dead', n.notice) from unnest(notices) n (notice);
@@ -6760,7 +6811,7 @@ comment on function rdq._bury(rdq.dead[]) is
 'Makes tasks dead letters, as of now unless they have a dead_at. The caller has taken their tickets. A death that has
 a fingerprint also has its handler, lane and error, and no dedupe key; for the others, these are looked up. Releases their
 keys, submits their events, and announces the deaths if the queue''s notify is on (NOTIFY rdq_dead, with queue, handler,
-reason, count and one task_id as JSON).';
+reason, count and one task_id as JSON). Deaths whose blocks is false are those of a withdrawal, and nobody is told of them.';
 
 create or replace function rdq._counts_of_cause(queue text, fingerprint text, since_at timestamptz)
 returns setof rdq.death_count
@@ -6783,7 +6834,7 @@ comment on function rdq._counts_of_cause(text, text, timestamptz) is
 
 create or replace function rdq._deaths_kept_since() returns timestamptz
 language sql stable
-return statement_timestamp() - interval '90 days';
+return rdq._now() - interval '90 days';
 
 comment on function rdq._deaths_kept_since() is 'Returns the time before which counts of deaths are deleted.';
 
@@ -6909,6 +6960,7 @@ declare
   letters uuid[];
   lane_queues text[];
   lane_ids uuid[];
+  withdrawn rdq.dead[];
 begin
   with back as (
     insert into rdq.dead
@@ -6920,10 +6972,15 @@ begin
     where (s.letter).task_id is not null
     returning dead.*
   )
-  select array_agg(b.task_id), array_agg(b.queue) filter (where b.lane_id is not null), array_agg(b.lane_id) filter (where b.lane_id is not null)
-  into letters, lane_queues, lane_ids
+  select array_agg(b.task_id), array_agg(b.queue) filter (where b.lane_id is not null), array_agg(b.lane_id) filter (where b.lane_id is not null),
+    array_agg(b::rdq.dead) filter (where rdq._is_withdrawn(b.task_id, b.life))
+  into letters, lane_queues, lane_ids, withdrawn
   from back b;
   perform rdq._free_keys(letters) where letters is not null;
+  if withdrawn is not null then
+    -- No worker waits for a producer. A letter that stays is sent again, and the claim returns it here.
+    perform rdq._cancel_letters(array(select x from unnest(withdrawn) x where rdq._lock_parked(x.lane_id)));
+  end if;
   perform rdq._wake_lanes(lane_queues, lane_ids) where lane_ids is not null;
   perform rdq._schedule(array_agg(rdq._new_ticket(
     s.task_id, t.queue, greatest(s.was_at, a.asked_until), s.life, rdq._deadline(s.life, t.give_up_at, a), rdq._lane_id(t.queue, t.lane), t.seq
@@ -6947,7 +7004,7 @@ $$;
 
 comment on function rdq._return(rdq.redriven[], text) is
 'Puts tasks back as they were before recovery sent them. The caller has taken their tickets. The outcome is DEAD if the attempt has
-failed, and CANCELLED if it says nothing.';
+failed, and CANCELLED if it says nothing. A letter that was withdrawn in the meantime is cancelled.';
 
 create or replace function rdq._deadline(life integer, submitted timestamptz, last rdq.attempt) returns timestamptz
 language sql immutable
@@ -7037,7 +7094,7 @@ comment on function rdq._is_out(uuid) is 'Tells whether a task is a dead letter 
 --   32 bytes   a submit under "waiting", for which 0.4.0 wrote 20 or none
 --
 -- A join leaves no trace, so a task may have been given new work at any time until it died. Its letter is therefore superseded
--- only by a newer task that started after that death. The newest task of a key is never superseded.
+-- only by a newer task that started after that death. The newest task of a key is superseded only by a withdrawal.
 
 create or replace function rdq._key_hash(dedupe_key text) returns bytea
 language sql stable
@@ -7158,7 +7215,8 @@ end
 $$;
 
 comment on function rdq._is_superseded(uuid) is
-'Tells whether a newer task of the same key has started after the death of a letter, and has ended, in a queue that recovers.';
+'Tells whether a newer task of the same key has started after the death of a letter, and has ended, in a queue that recovers.
+A withdrawal of the key counts as such a task.';
 
 create or replace function rdq._died_at(letter_id uuid) returns timestamptz
 language plpgsql stable
@@ -7209,7 +7267,10 @@ set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
-  return exists (select from rdq._holders(queue, key_hash) h where rdq._takes_work(h.task_id));
+  return exists (
+    select from rdq._holders(queue, key_hash) h
+    where rdq._takes_work(h.task_id) and not rdq._is_withdrawn(h.task_id, (select d.life from rdq.due d where d.task_id = h.task_id))
+  );
 end
 $$;
 
@@ -7227,7 +7288,11 @@ begin
     (select true from rdq.redriven r
       where r.task_id = holder and (r.recovery_id is not null and r.outcome is null and (r.letter).task_id is not null) is true limit 1),
     (select rdq._is_unfit(d, moment) from rdq.due d where d.task_id = holder),
-    (select l.expires_at <= moment and l.give_up_at <= moment from rdq.lease l where l.task_id = holder)
+    (
+      select case when l.expires_at <= moment and l.give_up_at <= moment then rdq._sql_session(holder) is null end
+      from rdq.lease l
+      where l.task_id = holder
+    )
   ) is not true;
 end
 $$;
@@ -7375,7 +7440,7 @@ begin
         -- Under "live", the submit would not get a task of its own, so it could not run before those who hold this one have ended.
         then not (rdq._is_next(d.ticket) or only_waiting and rdq._is_behind_locked(d.ticket))
       else d.due_at is not null
-    end as may_be_held
+    end as may_be_held, (select true from rdq._withdrawals(h.id) limit 1) as may_be_withdrawn
     from unnest(holders) h (id)
     left join lateral (select d as ticket, d.due_at, d.seq, d.give_up_at, d.life, d.xmax from rdq.due d where d.task_id = h.id limit 1) d on true
     where (d.give_up_at <= clock_timestamp()) is not true
@@ -7383,6 +7448,10 @@ begin
     order by d.due_at is null, case when not only_waiting then d.seq end, greatest(d.due_at, (select clock_timestamp())), d.due_at desc
   loop
     continue when not rdq._takes_work(holder.id);
+    -- It was running when it was withdrawn, and would swallow its replacement.
+    if holder.may_be_withdrawn then
+      continue when rdq._is_withdrawn(holder.id, holder.life);
+    end if;
     -- A task in its first life was never a letter.
     if holder.life is distinct from 0 then
       continue when rdq._refuses_joins(holder.id, only_waiting);
@@ -8932,6 +9001,369 @@ $$;
 
 comment on function rdq._to_jsonb(anyelement) is 'Does what to_jsonb() does, but gives the text of a scalar whose type is not trusted.';
 
+-- Withdraw: a producer takes back the tasks of a dedupe key. To move or replace a task, it then submits another.
+--
+--   the task                                 is found in       and then
+--   waits                                    dedupe, due       is deleted if it has no history, and otherwise cancelled
+--   is a letter that its strict lane awaits  dead_blocking     the same, and the lane goes on
+--   is any other letter                      no index          a row of rdq.key_end supersedes it, so recovery leaves it
+--   runs                                     dedupe, lease     goes on, but takes no new work; once dead, it blocks and recovers no more
+--
+-- No worker waits for a producer. So nothing of a running task is locked: its row in the audit is what marks it as withdrawn.
+
+create or replace function rdq.withdraw(queue text, dedupe_key text, out withdrawn integer, out running integer)
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  name constant text collate "C" := queue;
+  key constant text collate "C" := dedupe_key;
+  settings rdq.queue;
+  tasks record;
+begin
+  perform rdq._require('producer', name), rdq._commit_together(), rdq._hold_queue(name);
+  settings := rdq._queue(name);
+  perform rdq._check_withdrawal(settings, key), rdq._await_withdrawals(name, rdq._key_hash(key));
+  tasks := rdq._lock_tasks_of_key(name, key);
+  withdrawn := cardinality(tasks.tickets) + cardinality(tasks.letters);
+  running := cardinality(tasks.running);
+  perform rdq._audit_withdrawal(l.task_id, l.life, 'IN_FLIGHT', null)
+  from unnest(tasks.leases) l
+  where not rdq._is_withdrawn(l.task_id, l.life);
+  -- If one of them dies before our commit, a claim must look at its lane again afterwards.
+  perform rdq._wake_lanes(array_agg(l.queue), array_agg(l.lane_id)) from unnest(tasks.leases) l
+  where l.lane_id is not null and rdq._waits_for_dead(settings)
+  having count(*) > 0;
+  perform rdq._withdraw(tasks.tickets, tasks.letters) where withdrawn > 0;
+  if exists (select from rdq._recover_setting(name)) then
+    -- As if a newer task of the key had just run. The letters that this supersedes cannot be counted, so the audit has the call.
+    insert into rdq.key_end (queue, at, key_hash, created_at)
+    values (name, clock_timestamp(), substr(rdq._key_hash(key), 1, 8), clock_timestamp());
+    perform rdq._audit('withdraw', name, filter => rdq._key_filter(key), affected => 0) where withdrawn = 0;
+  elsif withdrawn = 0 then
+    -- This may repeat a withdrawal that the standby does not have yet.
+    perform rdq._await_standby();
+  end if;
+end
+$$;
+
+comment on function rdq.withdraw(text, text) is
+'Takes back the tasks that wait under a `dedupe_key`. It works in the caller''s transaction. A task that has never run is deleted. One
+with a history becomes a dead letter with the reason `CANCELLED`, for which there is no event. Recovery no longer sends the dead letters
+of the key, and their strict lanes go on. To move or replace a task, withdraw it and submit another in the same transaction.
+
+- `withdrawn`: how many tasks it has taken. None of them starts afterwards, unless an operator redrives it.
+- `running`: for how many it came too late, because their handlers may be running. Such a task is retried if it fails, but no
+  submit joins it any more.
+
+Both are 0 if no task has the key, as after its success. Like an `update`, the call waits for other transactions that have locked
+these tasks or withdrawn this key. Above `read committed` it can fail with 40001.
+
+Errors: RD001, RD002, RD007, RD010 (the queue is being dropped, or `rdq-runner cluster drain` is moving its tasks).';
+
+create or replace function rdq._check_withdrawal(settings rdq.queue, dedupe_key text) returns void
+language plpgsql stable
+as $$
+begin
+  if dedupe_key is null or dedupe_key = '' then
+    raise sqlstate 'RD002' using
+      message = format('dedupe_key is %s', case when dedupe_key is null then 'null' else 'empty' end),
+      hint = 'Give the dedupe_key with which the task was submitted.';
+  elsif rdq._drain_of(settings.pause_reason) is not null then
+    raise sqlstate 'RD010' using
+      message = format('the tasks of queue "%s" are being moved to another node; nothing was withdrawn', settings.queue),
+      hint = 'Try again when the drain has finished. Until then, a task may be on either node, and none of them starts.';
+  end if;
+end
+$$;
+
+comment on function rdq._check_withdrawal(rdq.queue, text) is
+'Refuses a key that no task can have (RD002), and a withdrawal that could miss a task on its way to this node (RD010).';
+
+create or replace function rdq._await_withdrawals(queue text, key_hash bytea) returns void
+language plpgsql
+-- Runs with the settings of withdraw().
+as $$
+declare
+  nobody constant uuid := gen_random_uuid();
+begin
+  -- The key may have no row to lock. But a unique index makes the next insert wait for this transaction, even if the row is deleted at
+  -- once. An advisory lock would take shared memory for each key. The hash is too short to be a holder's, so no submit waits.
+  insert into rdq.dedupe (queue, key_hash, task_id) values (queue, substr(key_hash, 1, 16), nobody);
+  delete from rdq.dedupe d where d.task_id = nobody;
+end
+$$;
+
+comment on function rdq._await_withdrawals(text, bytea) is
+'Lets one transaction at a time withdraw a key. So of two that replace a task, the second takes back what the first has submitted.';
+
+create or replace function rdq._tasks_of_key(queue text, dedupe_key text)
+returns table (task_id uuid, is_waiting boolean, is_blocking boolean, lease rdq.lease)
+language sql stable
+-- Inlined. Reads the holders of the key, and all letters of the queue in dead_blocking, because no index has their keys.
+as $$
+  select h.task_id, (select true from rdq.due d where d.task_id = h.task_id), null::boolean, (select l from rdq.lease l where l.task_id = h.task_id)
+  from rdq._holders(queue, rdq._key_hash(dedupe_key)) h
+  union all
+  select x.task_id, false, true, null
+  from rdq.dead x
+  where x.blocks
+    and x.lane_id between rpad(rdq._lane_prefix(_tasks_of_key.queue), 32, '0')::uuid and rpad(rdq._lane_prefix(_tasks_of_key.queue), 32, 'f')::uuid
+    and (select (t.queue, t.dedupe_key) = (_tasks_of_key.queue, _tasks_of_key.dedupe_key) from rdq.task t where t.id = x.task_id)
+$$;
+
+comment on function rdq._tasks_of_key(text, text) is 'Returns the live tasks with a dedupe key, and its letters that block a strict lane.';
+
+create or replace function rdq._lock_tasks_of_key(
+  queue text, dedupe_key text, out tickets rdq.due[], out letters rdq.dead[], out leases rdq.lease[], out running uuid[]
+)
+language plpgsql
+-- Runs with the settings of withdraw().
+as $$
+declare
+  name constant text collate "C" := queue;
+  key constant text collate "C" := dedupe_key;
+  waiting uuid[];
+  blocking uuid[];
+begin
+  -- A ticket may have moved by the time its lock is free. Each round therefore looks at all places in one snapshot.
+  loop
+    select
+      coalesce(array_agg(k.task_id) filter (where k.is_waiting), '{}'), coalesce(array_agg(k.task_id) filter (where k.is_blocking), '{}'),
+      array_agg(k.lease) filter (where (k.lease).task_id is not null),
+      -- The handler of an attempt that was cancelled or has timed out may run on. Reads stopping_by_lane.
+      array(
+        select s.task_id
+        from rdq.stopping s
+        where s.queue = name and s.expires_at > clock_timestamp() and (select t.dedupe_key = key from rdq.task t where t.id = s.task_id)
+      )
+    into waiting, blocking, leases, running
+    from rdq._tasks_of_key(name, key) k;
+    tickets := array(select d from rdq.due d where d.task_id = any (waiting) and (d.queue = name) is true order by d.task_id for update);
+    letters := array(
+      select x from rdq.dead x where x.task_id = any (blocking) and (x.queue = name and x.blocks) is true order by x.task_id for update
+    );
+    exit when cardinality(tickets) = cardinality(waiting) and cardinality(letters) = cardinality(blocking);
+  end loop;
+  running := array(select unnest(running) union select l.task_id from unnest(leases) l);
+end
+$$;
+
+comment on function rdq._lock_tasks_of_key(text, text) is
+'Locks and returns the tickets that a withdrawal takes. Also returns the leases of the key, and the tasks whose handlers may be running.';
+
+create or replace function rdq._withdraw(tickets rdq.due[], letters rdq.dead[]) returns void
+language plpgsql
+-- Runs with the settings of withdraw().
+as $$
+declare
+  task record;
+  unrun uuid[] := '{}';
+  deaths rdq.dead[];
+begin
+  for task in
+    select t.*, t.life > 0 or exists (select from rdq.attempt a where a.task_id = t.task_id)
+      -- A run counts on the outcome of what it has sent.
+      or exists (select from rdq.redriven r where r.task_id = t.task_id) as has_history
+    from (
+      select d.task_id, d.queue, d.life, 'PENDING' as status from unnest(tickets) d
+      union all select x.task_id, x.queue, x.life, 'DEAD' from unnest(letters) x
+    ) t
+  loop
+    perform rdq._audit_withdrawal(task.task_id, task.life, task.status, case when task.has_history then 'DEAD' end);
+    if not task.has_history then
+      unrun := unrun || task.task_id;
+    elsif task.status = 'PENDING' then
+      deaths := deaths || jsonb_populate_record(rdq._death(task.task_id, task.queue, task.life, 'CANCELLED'), '{"blocks": false}');
+    end if;
+  end loop;
+  delete from rdq.due d where d.task_id = any (array(select t.task_id from unnest(tickets) t));
+  if unrun <> '{}' then
+    -- As if they had never been submitted. Only an import can have given one of them a row in rdq.edited.
+    perform rdq._free_keys(unrun);
+    delete from rdq.dead x where x.task_id = any (unrun);
+    delete from rdq.edited e where e.task_id = any (unrun);
+    delete from rdq.task t where t.id = any (unrun);
+  end if;
+  perform rdq._cancel_letters(letters) where letters <> '{}';
+  if deaths is not null then
+    perform rdq._bury_waiting(deaths);
+    -- A letter that had waited for an extra attempt is back as it was if _return() would have had to wait.
+    perform rdq._cancel_letters(array_agg(x))
+    from rdq.dead x
+    where x.task_id = any (array(select d.task_id from unnest(deaths) d)) and (x.reason <> 'CANCELLED') is true
+    having count(*) > 0;
+  end if;
+  perform rdq._go_on_without(d.queue, d.lane_id, min(d.seq)) from unnest(tickets) d where d.lane_id is not null group by d.queue, d.lane_id;
+end
+$$;
+
+comment on function rdq._withdraw(rdq.due[], rdq.dead[]) is 'Deletes or cancels tasks whose tickets the caller has locked, and records that.';
+
+create or replace function rdq._cancel_letters(letters rdq.dead[]) returns void
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+begin
+  -- They have died before, so this is neither counted nor announced. The new time keeps them from a redrive that began earlier.
+  update rdq.dead x
+  set reason = 'CANCELLED', dead_at = clock_timestamp(), blocks = case when x.lane_id is not null then false end
+  where x.task_id = any (array(select l.task_id from unnest(letters) l));
+  perform rdq._go_on_without(l.queue, l.lane_id, min(l.seq) filter (where l.reason <> 'BEHIND'))
+  from unnest(letters) l
+  where l.blocks
+  group by l.queue, l.lane_id;
+end
+$$;
+
+comment on function rdq._cancel_letters(rdq.dead[]) is
+'Makes withdrawn dead letters CANCELLED, unless they were deleted, and lets their lanes go on. The caller has locked them.';
+
+create or replace function rdq._cancel_withdrawn_heads(queue text, lane_ids uuid[]) returns boolean
+language plpgsql
+-- Runs with the settings of claim(). Reads dead_blocking.
+as $$
+declare
+  head rdq.dead;
+  has_cancelled boolean := false;
+begin
+  for head in
+    select h.*
+    from unnest(lane_ids) l (id)
+    cross join lateral (select x.* from rdq.dead x where x.lane_id = l.id and x.blocks order by x.seq limit 1) h
+    where case when exists (select from rdq._withdrawals(h.task_id)) then rdq._is_withdrawn(h.task_id, h.life) end
+  loop
+    perform from rdq.dead x where x.task_id = head.task_id and (x.blocks and x.life = head.life) is true for update skip locked;
+    if found and rdq._lock_parked(head.lane_id) then
+      perform rdq._cancel_letters(array[head]);
+      has_cancelled := true;
+    else
+      perform rdq._give_turns(array[queue], array[head.lane_id], array[clock_timestamp() + rdq._locked_delay()]);
+    end if;
+  end loop;
+  return has_cancelled;
+end
+$$;
+
+comment on function rdq._cancel_withdrawn_heads(text, uuid[]) is
+'Lets those lanes go on whose dead head was withdrawn while it ran, and tells whether there was one. It waits for no lock.';
+
+create or replace function rdq._go_on_without(queue text, lane_id uuid, seq bigint) returns void
+language plpgsql
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  -- The first letter at which the lane will stop. Live tasks may come before it.
+  head constant rdq.dead := (
+    select x from rdq.dead x
+    where x.lane_id = _go_on_without.lane_id and x.blocks and rdq._waits_for_dead(rdq._queue(_go_on_without.queue))
+    order by x.seq limit 1
+  );
+  parked rdq._ticket[];
+begin
+  -- Parked letters wait for their head to be sent, which will never happen now. So they wait again with the budgets that they had, up to
+  -- the first letter that has died for another reason. Reads dead_blocking.
+  if head.reason = 'BEHIND' and head.seq > _go_on_without.seq then
+    with taken as (
+      delete from rdq.dead x
+      where x.task_id = any (array(
+        select p.task_id
+        from rdq.dead p
+        where p.lane_id = head.lane_id and p.blocks and p.seq <= coalesce((
+          select o.seq - 1 from rdq.dead o where o.lane_id = head.lane_id and o.blocks and o.reason <> 'BEHIND' order by o.seq limit 1
+        ), p.seq)
+        order by p.seq
+        for update
+      ))
+      returning x.*
+    )
+    select array_agg(rdq._new_ticket(x.task_id, x.queue, clock_timestamp(), x.life, rdq._deadline(x.life, t.give_up_at, a.last), x.lane_id, x.seq))
+    into parked
+    from taken x
+    cross join lateral (select t.give_up_at from rdq.task t where t.id = x.task_id limit 1) t
+    left join lateral (select a as last from rdq.attempt a where a.task_id = x.task_id order by a.attempt_no desc limit 1) a on true;
+    perform rdq._give_keys(array(select p.task_id from unnest(parked) p)), rdq._schedule(parked) where parked is not null;
+  end if;
+  perform rdq._wake_lanes(array[queue], array[lane_id]);
+end
+$$;
+
+comment on function rdq._go_on_without(text, uuid, bigint) is
+'Lets a lane go on after its task at seq was withdrawn. seq is null if that task was parked itself, and so held up no other.';
+
+create or replace function rdq._lock_parked(lane_id uuid) returns boolean
+language plpgsql
+-- Runs with the settings of its callers. Reads dead_blocking.
+as $$
+declare
+  parked constant uuid[] := array(select x.task_id from rdq.dead x where x.lane_id = _lock_parked.lane_id and x.blocks and x.reason = 'BEHIND');
+begin
+  return cardinality(parked) = cardinality(array(select x.task_id from rdq.dead x where x.task_id = any (parked) for update skip locked));
+end
+$$;
+
+comment on function rdq._lock_parked(uuid) is
+'Locks the parked letters of a lane without waiting, and tells whether it has got all. If so, _go_on_without() will not wait either.';
+
+create or replace function rdq._audit_withdrawal(task_id uuid, life integer, status text, new_status text) returns void
+language plpgsql
+-- Runs with the settings of withdraw().
+as $$
+begin
+  perform rdq._audit(
+    'withdraw', t.queue, t.id, filter => rdq._key_filter(t.dedupe_key), affected => (status <> 'IN_FLIGHT')::integer,
+    before => jsonb_build_object('handler', t.handler, 'status', status, 'redrive_count', life),
+    after => case when new_status is not null then jsonb_build_object('status', new_status, 'dead_reason', 'CANCELLED') end
+  )
+  from rdq.task t
+  where t.id = task_id;
+end
+$$;
+
+comment on function rdq._audit_withdrawal(uuid, integer, text, text) is
+'Records the withdrawal of a task, which _is_withdrawn() reads. new_status is null if the task is deleted, or goes on running.';
+
+create or replace function rdq._key_filter(dedupe_key text) returns jsonb
+language sql stable
+return jsonb_build_object('dedupe_key', rdq._clip_message(dedupe_key));
+
+comment on function rdq._key_filter(text) is 'Returns how the audit names a dedupe key.';
+
+create or replace function rdq._withdrawals(task_id uuid) returns setof rdq.audit
+language sql stable
+-- Inlined. Reads audit_by_task.
+as $$
+  select a.* from rdq.audit a where a.task_id = _withdrawals.task_id and (a.action = 'withdraw') is true
+$$;
+
+comment on function rdq._withdrawals(uuid) is 'Returns the rows of the audit that record the withdrawal of a task with this id.';
+
+create or replace function rdq._is_withdrawn(task_id uuid, life integer) returns boolean
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  return exists (
+    select
+    from rdq._withdrawals(task_id) w
+    -- A redrive overrules a withdrawal, and the id of a deleted task may be used again.
+    where (w.before -> 'redrive_count' = to_jsonb(coalesce(life, (select l.life from rdq.lease l where l.task_id = w.task_id)))) is not false
+      and (select t.created_at < w.at from rdq.task t where t.id = w.task_id)
+  );
+end
+$$;
+
+comment on function rdq._is_withdrawn(uuid, integer) is
+'Tells whether a task was withdrawn in this life. It may be live still, if it was running then. A null life is that of its lease; if
+that has just ended, any life counts, because a task too many is better than a lost replacement.';
+
 -- Low water: where a claim or a reclaim starts to search for the tickets of a queue.
 --
 -- While somebody holds an old snapshot (a dump, a report, a replica), deleted tickets stay in the indexes, and every
@@ -9684,11 +10116,12 @@ begin
     order by d.queue, k.key_hash, d.due_at
   loop
     if keyed.may_be_stopping or keyed.has_others or keyed.is_sent then
-      -- A letter that recovery has sent gives way to a newer task, by the rule of _duplicates().
+      -- A letter that recovery has sent gives way to a withdrawal, and to a newer task by the rule of _duplicates().
       if rdq._is_unfit(keyed.ticket, moment) or (
-        select rdq._is_key_held(keyed.queue, keyed.key_hash) or rdq._is_superseded(keyed.task_id)
+        select rdq._is_withdrawn(keyed.task_id, keyed.life)
+          or (x.letter).blocks is not true and (rdq._is_key_held(keyed.queue, keyed.key_hash) or rdq._is_superseded(keyed.task_id))
         from rdq._extra(keyed.task_id, keyed.life) x
-        where (x.letter).task_id is not null and (x.letter).blocks is not true
+        where (x.letter).task_id is not null
       ) then
         needless := needless || keyed.task_id;
         continue;
@@ -13664,6 +14097,9 @@ begin
       postponed := postponed || turns.postponed;
       if turns.idle is not null then
         postponed := postponed || rdq._retire_gates(turns.idle);
+      end if;
+      if turns.dead_heads is not null then
+        has_more := rdq._cancel_withdrawn_heads(queue, turns.dead_heads) or has_more;
       end if;
       if turns.dead_heads is not null and settings.lane_on_dead = 'park' then
         effort_left := effort_left - rdq._park(queue, turns.dead_heads, greatest(effort_left, 1));
@@ -20346,15 +20782,15 @@ as $$
 declare
   due constant uuid[] := array(
     select i.incident_id from rdq.incident_record i
-    where i.queue = _expire_incidents.queue collate "C" and i.expires_at < statement_timestamp() order by i.expires_at limit most
+    where i.queue = _expire_incidents.queue collate "C" and i.expires_at < rdq._now() order by i.expires_at limit most
   );
 begin
   update rdq.incident_record i set announced = '{}', announced_at = null, is_resolving = false
-  where i.incident_id = any (due) and i.state is null and i.announced_at < statement_timestamp() - interval '7 days'
-    and i.reported_at < statement_timestamp() - interval '7 days';
+  where i.incident_id = any (due) and i.state is null and i.announced_at < rdq._now() - interval '7 days'
+    and i.reported_at < rdq._now() - interval '7 days';
   delete from rdq.incident_record i
   where i.incident_id = any (due) and i.state is null and i.announced_at is null
-    and greatest(i.reported_at, i.healed_at) < statement_timestamp() - interval '24 hours'
+    and greatest(i.reported_at, i.healed_at) < rdq._now() - interval '24 hours'
     and (select true from rdq.due d where d.task_id = i.task_id) is null and not exists (select from rdq._incident_letters(i, 1));
   update rdq.incident_record i set expires_at = clock_timestamp() + interval '12 hours' where i.incident_id = any (due);
 end
@@ -20987,7 +21423,7 @@ return (
     select
     from rdq.incident_log l
     where l.queue = _logged.queue collate "C" and l.action = _logged.action collate "C"
-      and l.at between statement_timestamp() - span and statement_timestamp() + span
+      and l.at between rdq._now() - span and rdq._now() + span
     limit 5
   ) l
 );
@@ -21404,6 +21840,7 @@ declare
   lane text collate "C";
   command text;
   elsewhere record;
+  beside bigint := 0;
 begin
   with incident as materialized (
     select i.*, rdq._still_retrying(i) as waiting, l.most,
@@ -21438,6 +21875,10 @@ begin
   -- An end reads as that of the whole cause, whichever lanes it names.
   select e.* into elsewhere from rdq._dead_elsewhere(incidents) e
   where kind = 'cause_over' and (e.letters > 0 or e.at_least and s.dead = 0);
+  -- It also reads as the end of all that went wrong in these lanes, though an outage may have changed its error.
+  if kind = 'cause_over' then
+    beside := rdq._dead_beside(incidents);
+  end if;
   perform rdq._notify_about(
     first, kind,
     concat(
@@ -21465,18 +21906,19 @@ begin
           || rdq._with_noun(nullif(s.dead, 0), 'task', 'tasks'),
         case when s.dead > 0 then 'waiting' else 'Waiting' end || ' for a retry: ' || case when s.at_least then 'at least ' else '' end
           || rdq._with_noun(nullif(s.waiting, 0), 'task', 'tasks')
-      ), '') || '.', case when kind = 'cause_over' and s.tasks = 0 then
+      ), '') || '.', case when kind = 'cause_over' and s.tasks = 0 and beside = 0 then
         case when elsewhere.letters is null then 'No task is left.' else 'No task is left there.' end
       end),
       ' To send them: `' || command || '`',
+      E'\nStill dead there of another cause, which is recovering: ' || rdq._with_noun(nullif(beside, 0), 'task', 'tasks') || '.',
       case elsewhere.letters when 0 then E'\nMore may be dead in other lanes.' else
         E'\nStill dead in other lanes: ' || case when elsewhere.at_least then 'at least ' else '' end
           || rdq._with_noun(elsewhere.letters, 'task', 'tasks') || '.'
       end
     ),
     jsonb_build_object(
-      'cause', first.cause, 'message', rdq._without_paths(first.message), 'lane', lane, 'lanes', s.lanes[:100], 'dead_letters', s.dead,
-      'retrying', s.waiting, 'at_least', s.at_least
+      'cause', first.cause, 'message', rdq._without_paths(first.message), 'lane', lane, 'lanes', s.lanes[:100],
+      'dead_letters', s.dead + beside, 'retrying', s.waiting, 'at_least', s.at_least
     ) || case kind when 'cause_ongoing' then jsonb_build_object('since', s.since) else jsonb_build_object('command', command) end
       || case when s.tasks > 0 then jsonb_build_object('delivered', s.delivered, 'given_up', s.given_up, 'tasks', s.tasks) else '{}' end
       || jsonb_strip_nulls(jsonb_build_object('dead_elsewhere', elsewhere.letters))
@@ -21515,6 +21957,32 @@ $$;
 
 comment on function rdq._dead_elsewhere(rdq.incident_record[]) is
 'Counts the dead letters that the causes of some incidents have at other destinations, up to about a thousand.';
+
+create or replace function rdq._dead_beside(incidents rdq.incident_record[]) returns bigint
+language plpgsql stable
+-- Runs with the settings of _watch_incidents().
+as $$
+declare
+  most_causes constant integer := 50;
+  share constant integer := 1001 / cardinality(incidents);
+begin
+  return (
+    select count(*)
+    from (
+      select distinct on (o.incident_id) o as incident
+      from unnest(incidents) i, rdq._incidents_at(i.destination, most_causes) o
+      where o.state is not null and not rdq._recovery_is_stopped(o) and o.incident_id not in (select e.incident_id from unnest(incidents) e)
+        and o.failed_at > i.streak_since and i.failed_at > o.streak_since
+    ) o
+    cross join lateral rdq._incident_letters(o.incident, share) d
+    where d.blocks or not rdq._is_superseded(d.task_id)
+  );
+end
+$$;
+
+comment on function rdq._dead_beside(rdq.incident_record[]) is
+'Counts the dead letters of other causes that are recovering at the destinations of some incidents, and have failed along with these:
+nothing succeeded there between their last failures.';
 
 -- Trips: an attempt that sends a message back to its broker. The task stays IN_FLIGHT until the trip has an outcome.
 --
@@ -25003,7 +25471,7 @@ as $$
   insert into rdq.archived
   select a.*
   from taken t
-  cross join jsonb_populate_record(null::rdq.archived, to_jsonb(t) || jsonb_build_object('archived_at', statement_timestamp())) a
+  cross join jsonb_populate_record(null::rdq.archived, to_jsonb(t) || jsonb_build_object('archived_at', rdq._now())) a
   returning *
 $$;
 
@@ -25035,7 +25503,7 @@ $$;
 comment on function rdq._restore(uuid[]) is
 'Moves tickets from rdq.archived to rdq.dead, and returns them as they were. Skips those that are locked.';
 
--- Purge: deletes a task that has ended. Retention does that too; nothing else does.
+-- Purge: deletes a task that has ended. Retention does that too, and a withdrawal deletes a task that has no history.
 --
 -- Every deletion is counted in the audit, under its queue. A purge first locks what represents the task, which is its
 -- dead letter or its SUCCEEDED attempt, and then deletes. So if two purges, or a purge and a redrive, meet, one of them
@@ -25160,7 +25628,7 @@ $$;
 
 comment on function rdq._purge(uuid[], timestamptz, timestamptz) is
 'Deletes those of the tasks that have ended, or only those that died until died_until, and returns them. Stops at
-the time until, and skips tasks that another transaction has locked. Every task is deleted here.';
+the time until, and skips tasks that another transaction has locked. Every task with a history is deleted here.';
 
 -- Edits: a redrive may patch or replace payloads, and that of one task also its content type and headers.
 --
@@ -25825,7 +26293,7 @@ as $$
   ) s (tried, stale, until)
   cross join lateral (
     values (s.tried, 'without a redrive, rdq keeps trying %1$s%2$s of them, until %1$s%3$s'),
-      (s.stale, 'recovery has left %s%s of them dead, because a newer task had the same dedupe key; a redrive sends the old payload')
+      (s.stale, 'recovery has left %s%s of them dead, because a newer task had the same dedupe key, or it was withdrawn; a redrive sends the old payload')
   ) w (letters, words)
   where w.letters > 0
 $$;
@@ -27063,7 +27531,7 @@ declare
   old constant uuid := (
     select r.run_id
     from rdq.run r
-    where r.settled_at < statement_timestamp() - interval '30 days' and r.settled_at is not null and r.forgotten_at is null
+    where r.settled_at < rdq._now() - interval '30 days' and r.settled_at is not null and r.forgotten_at is null
     order by r.settled_at
     limit 1
     for update skip locked
@@ -29486,7 +29954,7 @@ end;
 comment on function rdq._suspect(rdq.attempt, boolean, boolean, boolean, boolean, boolean) is
 'Decides who is suspected of an extra attempt that has failed. blames says that the error is an outage''s or a refusal. had_worked says
 that another task had succeeded at the destination between this one''s death and its previous attempt, and has_worked that one has
-since. is_alone says that nothing else has failed there since the last success.';
+since. is_alone says that no other task has failed there since the last success.';
 
 create or replace function rdq._after_extra_attempt(
   task rdq.recovery_task, failure rdq.attempt, every interval, is_strict boolean, is_first_success boolean, suspect text
@@ -29907,7 +30375,7 @@ begin
     end if;
     task := rdq._after_extra_attempt(task, failure, every, is_strict, is_first_success => has_worked and not had_worked, suspect => rdq._suspect(
       failure, blames, is_strict, had_worked, has_worked,
-      is_alone => case when failure.error_class = 'PERMANENT' then rdq._failures_in_a_row(incident_id) < 2 end
+      is_alone => case when failure.error_class = 'PERMANENT' then rdq._fails_alone(incident_id, failure.task_id, is_strict) end
     ));
   elsif dead_reason = 'PERMANENT' and known.due_at is null and not is_adopted and rdq._is_doubtful(failure) then
     task.due_at := null;
@@ -29930,6 +30398,26 @@ comment on function rdq._followed(
 ) is
 'Returns the row of a task after a failure: looks up what delay.sql must know, and lets that decide. known is its row so far, or null.
 since is when it died or last failed an attempt of its own, and ends_at when recovery gives it up.';
+
+create or replace function rdq._fails_alone(incident_id uuid, task_id uuid, is_strict boolean) returns boolean
+language plpgsql stable
+-- Runs with the settings of _follow_tasks().
+as $$
+declare
+  most_causes constant integer := 50;
+begin
+  return not exists (
+    select
+    from rdq.incident_record i, rdq._incidents_at(i.destination, most_causes) o
+    where i.incident_id = _fails_alone.incident_id and (o.handler = i.handler or o.blames_destination) and o.reported_at > i.streak_since
+      and (o.streak > 1 or o.streak = 1 and (o.task_id <> _fails_alone.task_id or is_strict and o.incident_id <> i.incident_id))
+  );
+end
+$$;
+
+comment on function rdq._fails_alone(uuid, uuid, boolean) is
+'Tells whether no other task has failed at the destination of an incident since the last success. In a strict lane no other can, so
+there another error of the same task counts.';
 
 create or replace function rdq._first_delay(failure rdq.attempt, dead_reason text, since timestamptz, blames boolean, counts_tries boolean)
 returns rdq.recovery_task
@@ -30259,6 +30747,8 @@ declare
     and (rdq._is_tripped(gate) and (
       not is_strict and (select min(d.due_at) from rdq.due d where d.lane_id = gate.lane_id) <= moment
       or (select min(l.seq) from rdq.lease l where l.lane_id = gate.lane_id) is not null
+      -- An open breaker lets few probes through, and a bug would use them up without saying whether the destination is back.
+      or not is_strict and incident.blames_destination is not true and rdq._awaits_probe(incident.destination)
     )) is not true;
   size integer;
   next record;
@@ -30307,6 +30797,24 @@ $$;
 comment on function rdq._send_probe(rdq.incident_record, interval, boolean) is
 'Sends the task of an incident that has been due longest, or lets it wait again. Drops those on the way that it will never send.';
 
+create or replace function rdq._awaits_probe(destination uuid) returns boolean
+language plpgsql
+-- Runs with the settings of _send_probes(). Reads recovery_task_by_turn.
+as $$
+declare
+  most_causes constant integer := 50;
+  moment constant timestamptz := clock_timestamp();
+begin
+  return exists (
+    select from rdq._incidents_at(destination, most_causes) i
+    where i.blames_destination and i.state = 'RESTING' and not rdq._recovery_is_stopped(i)
+      and (select min(m.due_at) from rdq.recovery_task m where m.incident_id = i.incident_id) <= moment
+  );
+end
+$$;
+
+comment on function rdq._awaits_probe(uuid) is 'Tells whether a task that has failed of an outage at a destination is due for a probe.';
+
 create or replace function rdq._recovery_is_paused(incident rdq.incident_record) returns boolean
 language sql stable
 return (select h.hold in ('queue_paused', 'paused') from rdq._hold_reason(incident.queue, incident.destination) h (hold)) is true;
@@ -30353,12 +30861,13 @@ begin
     state.spare_probes := 0;
     failures := 1 + coalesce((select s.failures from rdq.probe_stream s where s.stream_id = incident.stream_id), 0);
     incident.stream_id := rdq._stream_of(incident);
-    -- No pause goes beyond a last try.
+    -- No pause goes beyond a last try. Nor may the long delay of a bad task hold up the letters of an outage that has its error.
     select least(
-      extract(epoch from every) * probe.backoff / count(*), extract(epoch from min(rdq._later(m.last_try_at, moment)) - moment), 86400
+      extract(epoch from every) * least(probe.backoff, greatest(min(m.backoff), rdq._hourly_backoff())) / count(*),
+      extract(epoch from min(rdq._later(m.last_try_at, moment)) - moment), 86400
     ) * interval '1 second' into pause
     from (
-      select m.last_try_at
+      select m.last_try_at, m.backoff
       from rdq.incident_record i
       cross join lateral (select m.* from rdq.recovery_task m where m.incident_id = i.incident_id and m.due_at is not null offset 0) m
       where i.stream_id = incident.stream_id and failures >= 4
@@ -30965,7 +31474,7 @@ begin
   for next in
     select q.queue, s.every, s.within,
       exists (select from rdq.event_target e where e.queue = q.queue and e.setting = 'on_event' and e.target is not null) as announces,
-      o.at is not null or i.expires_at < statement_timestamp() as has_work, coalesce(l.looked_at, '-infinity') as looked_at, (
+      o.at is not null or i.expires_at < rdq._now() as has_work, coalesce(l.looked_at, '-infinity') as looked_at, (
         select max(a.finished_at) from rdq.attempt a where a.queue = q.queue and a.outcome = 'SUCCEEDED'
       ) as succeeded_at
     from unnest(queues collate "C") q (queue)
@@ -31396,7 +31905,10 @@ comment on function rdq._faults_in(text[]) is 'Returns the faults of these queue
 create or replace function rdq._fault(part text, subject text, began_at timestamptz, code text, message text) returns rdq.upkeep_fault
 language sql
 as $$
-  select part, subject, statement_timestamp(), clock_timestamp() - began_at, code, rdq._clip(message, 1024), true
+  -- _faults_in() knows a timeout by the time of its statement.
+  select
+    part, subject, case code when '57014' then statement_timestamp() else rdq._now() end, clock_timestamp() - began_at, code,
+    rdq._clip(message, 1024), true
 $$;
 
 comment on function rdq._fault(text, text, timestamptz, text, text) is 'Returns a fault that has just happened.';
@@ -31741,7 +32253,7 @@ begin
       else least(t.redrive_in, t.other_in, rdq._jittered('5 seconds', 0.2))
     end,
     -- Faults that follow each other leave most of the time to claims.
-    (select least(2 * sum(f.took), '10 s') from rdq.upkeep_fault f where f.at = statement_timestamp() having sum(f.took) > '100 ms')
+    (select least(2 * sum(f.took), '10 s') from rdq.upkeep_fault f where f.at = rdq._now() having sum(f.took) > '100 ms')
   );
 end
 $$;
@@ -31985,6 +32497,753 @@ end
 $$;
 
 comment on function rdq._adopt_incidents() is 'Empties the tables in which earlier revisions kept announcements and recoveries.';
+
+-- Plan: which function a handler names, and whether a payload fits it. It runs nothing of the application.
+--
+-- Any producer of a queue chooses the handler and the payload. So a handler is only ever compared with the names in one schema, and the
+-- statement is made of what the catalogue says. The payload reaches it as a parameter.
+--
+-- Viewers read failures, but may not read payloads. So a message names arguments and types, and never a value.
+
+create or replace function rdq._check_handlers(handlers text) returns void
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  name constant text collate "C" := handlers;
+  namespace constant oid := (select n.oid from pg_namespace n where n.nspname = name);
+begin
+  if name is null or name in ('public', 'information_schema', 'rdq', 'rdq_citus') or starts_with(name, 'pg_') then
+    raise sqlstate 'RD002' using
+      message = format('handlers must name a schema that is only for handlers, and not %s', coalesce('"' || left(name, 63) || '"', 'null')),
+      hint = 'Every producer of the queue can call every function in it that returns void. So: create schema jobs;';
+  elsif namespace is null then
+    raise sqlstate 'RD003' using
+      message = format('schema "%s" does not exist', left(name, 63)),
+      hint = 'Give the name of the schema that has the functions of the handlers, without double quotes.';
+  elsif not has_schema_privilege(namespace, 'usage') then
+    raise sqlstate 'RD007' using
+      message = format('role "%s" is not permitted to use schema "%s"', current_user, name),
+      hint = format('Its owner can permit it: grant usage on schema %I to %I;', name, current_user);
+  end if;
+end
+$$;
+
+comment on function rdq._check_handlers(text) is 'Refuses (RD002, RD003, RD007) a schema whose functions the caller must not run as handlers.';
+
+create or replace function rdq._find_handler(handlers text, handler text, out function_id oid, out problem text)
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  -- Not by a cast to regproc, which would shorten a long name and read its dots and quotes.
+  select p.oid, case
+    when count(*) over () > 1 then 'is overloaded'
+    when p.prokind <> 'f' then 'is a procedure or an aggregate'
+    when p.prorettype <> 'void'::regtype or p.proretset then 'does not return void'
+    -- A null argument would skip its body, and the task would succeed.
+    when p.proisstrict and p.pronargs > 0 then 'is strict'
+    when p.pronargs > cardinality(array_remove(coalesce(p.proargnames, '{}'), '')) then 'has an argument without a name'
+    when p.provariadic <> 0 or exists (select from pg_type t where t.oid = any (p.proargtypes) and t.typtype = 'p')
+      then 'has a variadic or polymorphic argument'
+    when not has_function_privilege(p.oid, 'execute') then format('may not be executed by role "%s"', current_user)
+  end
+  into function_id, problem
+  from pg_proc p
+  where p.proname = handler collate "C" and p.pronamespace = (select n.oid from pg_namespace n where n.nspname = handlers collate "C");
+  if not found then
+    problem := 'does not exist';
+  end if;
+  problem := format('function %I.%I ', handlers, left(handler, 240)) || problem;
+end
+$$;
+
+comment on function rdq._find_handler(text, text) is 'Returns the function of a handler, or says why the schema has none that the caller can run.';
+
+create or replace function rdq._arguments_of(function_id oid) returns table (name text, type_id oid, definition text, is_required boolean)
+language sql stable
+-- Inlined.
+as $$
+  -- Not the usual name of the type: "character" has a length of 1, and a temporary table can hide "date".
+  select
+    a.name, a.type_id, pg_catalog.format('%I %s.%I', a.name, t.typnamespace::pg_catalog.regnamespace, t.typname),
+    a.place <= p.pronargs - p.pronargdefaults
+  from pg_catalog.pg_proc p
+  cross join unnest(p.proargnames, p.proargtypes::oid[]) with ordinality a (name, type_id, place)
+  cross join lateral (select t.typnamespace, t.typname from pg_catalog.pg_type t where t.oid = a.type_id limit 1) t
+  where p.oid = function_id
+$$;
+
+comment on function rdq._arguments_of(oid) is 'Returns the arguments of a handler''s function in their order, each also as the definition of a column.';
+
+create or replace function rdq._plan_call(
+  handlers text, handler text, payload bytea, is_event boolean,
+  out function_id oid, out arguments jsonb, out statement text, out finding text, out problem text
+)
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  keys_of_a_row constant text[] := '{operation,schema,table,new,old}';
+  most_names constant integer := 5;
+  declared record;
+  unknown text[];
+begin
+  select h.function_id, h.problem into function_id, problem from rdq._find_handler(handlers, handler) h;
+  if problem is not null then
+    finding := 'no_handler';
+    return;
+  end if;
+
+  arguments := case payload when '' then '{}' else rdq._as_jsonb(payload) end;
+  if jsonb_typeof(arguments) is distinct from 'object' then
+    finding := 'misfit';
+    problem := case when arguments is null then 'the payload is not JSON that jsonb can hold' else 'the payload is not a JSON object' end;
+    return;
+  end if;
+
+  select
+    coalesce(array_agg(a.name), '{}') as names,
+    string_agg(format('"%s"', a.name), ', ') filter (where a.is_required and not arguments ? a.name) as lacking,
+    string_agg(format('%1$I => a.%1$I', a.name), ', ') filter (where arguments ? a.name) as passed,
+    string_agg(a.definition, ', ') filter (where arguments ? a.name) as columns
+  into declared
+  from rdq._arguments_of(function_id) a;
+  unknown := array(select format('"%s"', left(k.key, 63)) from jsonb_object_keys(arguments - declared.names) k (key) limit most_names);
+
+  -- rdq has chosen the keys of an event and of a row, and may add more. Any other key is one that a producer wants to be read.
+  if unknown <> '{}' and not (is_event or arguments ?& keys_of_a_row and arguments - keys_of_a_row = '{}') then
+    finding := 'no_argument';
+    problem := format('function %I.%I has no argument %s', handlers, handler, array_to_string(unknown, ', '));
+  elsif declared.lacking is not null then
+    finding := 'misfit';
+    problem := format('the payload lacks argument %s', declared.lacking);
+  else
+    statement := format('select %I.%I(%s)', handlers, handler, declared.passed)
+      || coalesce(' from pg_catalog.jsonb_to_record($1) a (' || declared.columns || ')', '');
+  end if;
+end
+$$;
+
+comment on function rdq._plan_call(text, text, bytea, boolean) is
+'Returns the statement that calls a handler, with the arguments as its parameter. Otherwise the finding is no_handler, no_argument or
+misfit, and problem says it in words.';
+
+create or replace function rdq._misfit(function_id oid, arguments jsonb) returns text
+language plpgsql
+-- Not with its own search_path: the check of a domain must find what it found in the call.
+as $$
+declare
+  argument record;
+begin
+  for argument in select a.* from rdq._arguments_of(function_id) a where arguments ? a.name loop
+    begin
+      execute pg_catalog.format('select from pg_catalog.jsonb_to_record($1) a (%s)', argument.definition) using arguments;
+    exception when insufficient_privilege or insufficient_resources or transaction_rollback or object_not_in_prerequisite_state then
+      null;  -- these are no fault of the value
+    when others then
+      return pg_catalog.format('argument "%s" is not a valid %s', argument.name, argument.type_id::pg_catalog.regtype);
+    end;
+  end loop;
+  return null;
+end
+$$;
+
+comment on function rdq._misfit(oid, jsonb) is 'Says which of the arguments cannot be converted to its type; null if all can.';
+
+-- Call: runs one handler in a subtransaction, for rdq.work, rdq.guard and rdq.rehearse alike. If it fails, its work is undone, and
+-- its error becomes a failure as any worker reports it.
+--
+-- A handler has exactly the rights and the search_path of the caller. So nothing on the way to it is security definer, or has a
+-- search_path of its own.
+
+create or replace function rdq._call_handler(
+  handlers text, handler text, payload bytea, task_id uuid, is_event boolean, is_edited boolean, checks_deferred boolean,
+  out outcome text, out failure jsonb
+)
+language plpgsql
+as $$
+declare
+  plan constant record := rdq._plan_call(handlers, handler, payload, is_event);
+  outer_task_id constant text := coalesce(pg_catalog.current_setting('rdq.task_id', true), '');
+  misfit text;
+  context text;
+  relation text;
+  violated text;
+begin
+  if plan.finding is not null then
+    -- A newer worker may know the handler or the argument. But an argument that a person has edited in may be misspelt.
+    outcome := case when plan.finding = 'no_handler' or plan.finding = 'no_argument' and not is_edited then 'UNROUTABLE' else 'FAILS' end;
+    failure := rdq._payload_failure(plan.problem);
+    return;
+  end if;
+  begin
+    perform pg_catalog.set_config('rdq.task_id', task_id::text, true);
+    execute plan.statement using plan.arguments;
+    if checks_deferred then
+      -- No block can catch an error of the commit.
+      set constraints all immediate;
+    end if;
+    perform pg_catalog.set_config('rdq.task_id', outer_task_id, true);
+    outcome := 'SUCCEEDS';
+  exception when others or assert_failure or query_canceled then
+    -- Not the detail, which quotes whole rows.
+    get stacked diagnostics context = pg_exception_context, relation = table_name, violated = constraint_name;
+    outcome := 'FAILS';
+    -- The error of a conversion quotes its value, and may as well be the handler's own. Only a conversion by itself can tell.
+    if sqlstate collate "C" <> '57014' then
+      misfit := rdq._misfit(plan.function_id, plan.arguments);
+    end if;
+    failure := coalesce(rdq._payload_failure(misfit), rdq._sql_failure(sqlstate, sqlerrm, context, relation, violated));
+  end;
+end
+$$;
+
+comment on function rdq._call_handler(text, text, bytea, uuid, boolean, boolean, boolean) is
+'Calls the function of a handler. The outcome is SUCCEEDS, FAILS, or UNROUTABLE if nothing was called and the task is for a newer worker.
+It also catches a cancel and a timeout, so the caller must pass the failure to _pass_on_cancel().';
+
+create or replace function rdq._pass_on_cancel(failure jsonb) returns void
+language plpgsql
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  if failure ->> 'type' = 'sql.57014' then
+    raise query_canceled using message = failure ->> 'message';
+  end if;
+end
+$$;
+
+comment on function rdq._pass_on_cancel(jsonb) is
+'Raises a cancel or a timeout that has ended a handler. Both mean the whole statement, and a timeout fires only once.';
+
+create or replace function rdq._payload_failure(problem text) returns jsonb
+language sql immutable strict
+return jsonb_build_object('type', 'sql.22023', 'message', problem, 'class', 'PERMANENT');
+
+comment on function rdq._payload_failure(text) is 'Returns the failure of a payload that does not fit its function; null for null.';
+
+create or replace function rdq._sql_failure(code text, message text, context text, relation text, violated text) returns jsonb
+language plpgsql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  error_type constant text := 'sql.' || code;
+  -- A conflict, a lock, a lack of resources, or no connection to a foreign server. The work was undone, and may well succeed later.
+  may_pass constant boolean := code collate "C" like any ('{40000,40001,40P01,55P03,55006,53___,08001,08004}');
+begin
+  return jsonb_strip_nulls(jsonb_build_object(
+    'type', error_type, 'message', message, 'stack', rdq._sql_stack(context),
+    'detail', nullif(jsonb_strip_nulls(jsonb_build_object('table', nullif(relation, ''), 'constraint', nullif(violated, ''))), '{}'),
+    -- Not as a class, so that the queue's error_rules come first.
+    'chains', jsonb_build_array(jsonb_build_array(jsonb_build_object('type', error_type, 'unsent', may_pass)))
+  ));
+end
+$$;
+
+comment on function rdq._sql_failure(text, text, text, text, text) is 'Returns the failure of an error of PostgreSQL, whose code is a SQLSTATE.';
+
+create or replace function rdq._sql_stack(context text) returns text
+language plpgsql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  line text collate "C";
+  frames text[];
+begin
+  foreach line in array string_to_array(context collate "C", E'\n') loop
+    -- Other lines quote statements and JSON, with the values in them. In every language, a frame has "PL/pgSQL" and a signature.
+    continue when line like 'SQL statement %'
+      or not (line like 'SQL function %' or line like '%PL/pgSQL%' and line ~ E'[\\w"]\\([^'']*\\)|inline_code_block');
+    -- From here on it is rdq and its caller, so a guard and a worker get the same stack.
+    exit when line ~ E'\\m_call_handler\\(';
+    frames := frames || line;
+  end loop;
+  return array_to_string(frames, E'\n');
+end
+$$;
+
+comment on function rdq._sql_stack(text) is 'Returns the functions and lines in the context of a handler''s error, the innermost first.';
+
+-- Session: what a handler of rdq.work sets must not reach the next task, and what the caller has set must reach all.
+--
+-- Only "reset all" undoes a setting whose name is unknown. So the caller's settings are noted before the first task, and set again after
+-- each. The functions that do so have no "set" clause, which would hide the caller's value of that setting.
+
+create or replace function rdq._session_settings() returns jsonb
+language plpgsql
+as $$
+declare
+  name text;
+  settings jsonb := pg_catalog.jsonb_build_object('session_authorization', session_user, 'role', pg_catalog.current_setting('role'));
+begin
+  foreach name in array rdq._setting_names() loop
+    begin
+      continue when pg_catalog.current_setting(name, true) is null;
+      settings := settings || pg_catalog.jsonb_build_object(name, pg_catalog.set_config(name, pg_catalog.current_setting(name), false));
+    exception when insufficient_privilege or cant_change_runtime_param then
+      null;  -- this role could not set it again
+    end;
+  end loop;
+  return settings;
+end
+$$;
+
+comment on function rdq._session_settings() is 'Returns the role of this session, and what it has set and could set again.';
+
+create or replace function rdq._setting_names() returns text[]
+language sql stable
+return array(
+  select s.name collate "C" from pg_settings s where s.source = 'session' and 'NO_RESET_ALL' <> all (pg_settings_get_flags(s.name))
+  union
+  select 'rdq.actor'
+  union
+  -- PostgreSQL does not list the settings that an application has invented. Without its tenant, an update under a policy would
+  -- change no row, and succeed.
+  select m.found[1]
+  from (
+    select coalesce(pg_get_function_sqlbody(p.oid), p.prosrc) from pg_proc p
+    where not rdq._is_built_in(p.oid) and p.pronamespace <> to_regnamespace('rdq')
+    union all
+    select concat(pg_get_expr(p.polqual, p.polrelid), pg_get_expr(p.polwithcheck, p.polrelid)) from pg_policy p
+  ) c (code)
+  cross join regexp_matches(c.code collate "C", E'current_setting\\s*\\(\\s*''(\\w+\\.[\\w.]+)''', 'gi') m (found)
+);
+
+comment on function rdq._setting_names() is
+'Returns the settings that this session may have set: those that PostgreSQL lists, and those that a function or a policy reads.';
+
+create or replace function rdq._restore_settings(settings jsonb) returns void
+language plpgsql
+as $$
+begin
+  reset all;
+  perform pg_catalog.set_config(s.key, s.value, false)
+  from pg_catalog.jsonb_each_text(settings) s
+  where s.key not in ('session_authorization', 'role');
+end
+$$;
+
+comment on function rdq._restore_settings(jsonb) is 'Undoes every "set" of this session but for the role, and sets the _session_settings() again.';
+
+-- Work: a worker inside the database, whose handlers are the functions of one schema. It uses only the public protocol.
+--
+-- Each task has two transactions. The first commits its claim, so a crash counts as an attempt. The second locks the lease, calls the
+-- handler and reports, so the work commits exactly if its success does. No heartbeat is needed meanwhile, because a reclaim skips a
+-- locked lease. If the session dies, the lock and the work are gone, and the lease expires as any other.
+--
+-- A procedure with "security definer" or a "set" clause cannot commit, so these run with the search_path of their caller.
+
+create or replace procedure rdq.work(queues text[], handlers text, span interval default '0', code_version text default null)
+language plpgsql
+as $$
+declare
+  -- A procedure gets no notifications.
+  poll_seconds constant double precision := 0.2;
+  runner constant text := rdq._sql_runner(pg_catalog.pg_backend_pid(), pg_catalog.clock_timestamp());
+  settings jsonb;
+  -- The timeout counts for the whole call and cannot be restarted. So each handler gets at least half of it.
+  half_timeout_at constant timestamptz := pg_catalog.statement_timestamp() + rdq._statement_timeout() / 2;
+  until timestamptz;
+  upkeep_at timestamptz := '-infinity';
+  handler text;
+  outcome text;
+  failure jsonb;
+  empty_claims integer := 0;
+  warned text[] := '{}';
+begin
+  begin
+    -- In a block like this a commit always fails, but in other words if it would outside too. Where messages are translated, the
+    -- commit below raises PostgreSQL's own error.
+    commit;
+  exception when invalid_transaction_termination then
+    if sqlerrm = 'invalid transaction termination' then
+      raise invalid_transaction_termination using
+        message = 'rdq.work commits each task, so it cannot run inside a transaction or a function; nothing was claimed',
+        hint = 'Send "call rdq.work(...)" as a statement of its own: turn on autocommit in your driver, or give psql a -c for each.';
+    end if;
+  end;
+  commit;
+  perform rdq.policies(queues), rdq._check_handlers(handlers), rdq._check_work(span);
+  settings := rdq._session_settings();
+  -- So the first task gets what all others get.
+  perform rdq._restore_settings(settings);
+  commit;
+  until := pg_catalog.clock_timestamp() + nullif(span, '0');
+
+  while (pg_catalog.clock_timestamp() >= until) is not true loop
+    if pg_catalog.clock_timestamp() >= half_timeout_at then
+      raise warning 'rdq: work ends after half of statement_timeout, although tasks may be due'
+        using hint = 'Give the role a statement_timeout of at least twice the span.';
+      exit;
+    end if;
+    if pg_catalog.clock_timestamp() >= upkeep_at then
+      perform rdq.runner_seen(runner, 'PostgreSQL', rdq.version(), code_version, queues, concurrency => 1);
+      commit;
+      upkeep_at := rdq._upkeep_and_warn(queues);
+      commit;
+    end if;
+
+    call rdq._work_on_one(queues, handlers, runner, code_version, settings, handler, outcome, failure);
+    if outcome is null then
+      exit when (span > '0') is not true and rdq.is_idle(queues);
+      commit;
+      -- Not at first, because is_idle() may just have sent more tasks of a redrive.
+      perform pg_catalog.pg_sleep(poll_seconds) where empty_claims > 0;
+      empty_claims := empty_claims + 1;
+      continue;
+    end if;
+    empty_claims := 0;
+    if outcome = 'UNROUTABLE' and handler <> all (warned) then
+      raise warning 'rdq: tasks of handler "%" are released for a minute: %', handler, failure ->> 'message';
+      warned := warned || handler;
+    end if;
+    exit when failure ->> 'type' = 'sql.57014';
+  end loop;
+
+  perform rdq.runner_gone(runner);
+  commit;
+  perform rdq._pass_on_cancel(failure);
+end
+$$;
+
+comment on procedure rdq.work(text[], text, interval, text) is
+'Runs due tasks with the functions of a schema. It runs one at a time, with the rights of the caller. The work of a handler commits
+with its success, so it happens exactly once. Call it as a statement of its own, outside a transaction.
+
+- `queues`: null means every queue in which the caller may work
+- `handlers`: the schema. A function has the name of its handler, returns `void`, and takes the keys of a JSON payload as its arguments.
+- `span`: for how long it takes tasks, at most an hour. By default it ends when `rdq.is_idle` says so.
+- `code_version`: the version of the functions, which the history shows
+
+`handler_timeout` does not apply. `statement_timeout` counts for the whole call, which takes no task after half of it.
+
+Errors: RD001, RD002, RD003, RD004, RD007, 2D000.';
+
+create or replace procedure rdq._work_on_one(
+  queues text[], handlers text, runner text, code_version text, settings jsonb, out handler text, out outcome text, out failure jsonb
+)
+language plpgsql
+-- A procedure of its own, because PostgreSQL keeps a few bytes for each commit until the procedure that made it returns.
+as $$
+declare
+  task record;
+  attempt record;
+  is_stale boolean;
+begin
+  select c.* into task from rdq.claim(queues, runner, code_version => code_version) c;
+  commit;
+  if task.task_id is null then
+    return;
+  end if;
+  handler := task.handler;
+
+  -- This locks the lease until the commit, unless somebody is ending it. Then the report waits, and learns how that went.
+  if not exists (select from rdq.heartbeat(array[task.task_id], array[task.claim_token])) then
+    perform rdq.release(array[task.task_id], array[task.claim_token]);
+    commit;
+    outcome := 'LOST';
+    return;
+  end if;
+  attempt := rdq._call_handler(
+    handlers, handler, task.payload, task.task_id,
+    is_event => task.headers ? 'rdq.event', is_edited => rdq.is_edited(task.task_id, task.claim_token), checks_deferred => true
+  );
+  outcome := attempt.outcome;
+  failure := attempt.failure;
+  -- First the role, because the one that a handler has set may have no access to rdq.
+  if session_user <> settings ->> 'session_authorization' then
+    perform pg_catalog.set_config('session_authorization', settings ->> 'session_authorization', false);
+  end if;
+  perform pg_catalog.set_config('role', settings ->> 'role', false);
+  perform rdq._restore_settings(settings);
+
+  if outcome = 'SUCCEEDS' then
+    is_stale := not rdq.complete(task.task_id, task.claim_token);
+  elsif outcome = 'FAILS' then
+    is_stale := (select r.stale from rdq.report(array[task.task_id], array[task.claim_token], array[failure]) r);
+  else
+    perform rdq.release(array[task.task_id], array[task.claim_token], failure ->> 'message', delay => '1 minute');
+  end if;
+  if is_stale then
+    -- Somebody had locked the lease first, to end it; then the release only frees the task's place in its lane. Or the handler has.
+    rollback;
+    perform rdq.release(array[task.task_id], array[task.claim_token], 'the handler has ended its own task, so its work was undone', '1 minute');
+  end if;
+  commit;
+end
+$$;
+
+comment on procedure rdq._work_on_one(text[], text, text, text, jsonb) is
+'Claims a task, calls its handler and reports. The outcome is that of _call_handler(), LOST if the claim was lost before the call, or
+null if no task was due.';
+
+create or replace function rdq._sql_runner(pid integer, began_at timestamptz) returns text
+language sql stable
+return format('rdq.work-%s-%s', pid, floor(extract(epoch from began_at)));
+
+comment on function rdq._sql_runner(integer, timestamptz) is 'Returns the name under which a call of rdq.work claims.';
+
+create or replace function rdq._check_work(span interval) returns void
+language plpgsql
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  -- A session reports its writes to autovacuum only between statements.
+  longest_span constant interval := '1 hour';
+begin
+  if span not between '0' and longest_span then
+    raise sqlstate 'RD002' using
+      message = format('span is %s', span),
+      hint = 'Give up to an hour, or 0 to work until nothing is due. To work for ever, repeat the call, as with pg_cron or in a loop.';
+  -- Otherwise the commit could fail for a conflict in rdq's own tables, and that would count as a crash of the task.
+  elsif current_setting('default_transaction_isolation') <> 'read committed' then
+    raise sqlstate 'RD004' using
+      message = format('rdq.work runs handlers at read committed, but the default of this session is %s; nothing was claimed',
+        current_setting('default_transaction_isolation')),
+      hint = format('If they are correct at that level: alter role %I set default_transaction_isolation = ''read committed'';', session_user);
+  end if;
+end
+$$;
+
+comment on function rdq._check_work(interval) is 'Refuses (RD002, RD004) a span or an isolation level with which rdq.work cannot run.';
+
+create or replace function rdq._upkeep_and_warn(queues text[]) returns timestamptz
+language plpgsql
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  done record;
+begin
+  select u.* into done from rdq.upkeep(queues) u;
+  if done.problems is not null then
+    raise warning 'rdq: upkeep fails: %', array_to_string(done.problems, '; ');
+  end if;
+  return clock_timestamp() + done.again_in;
+end
+$$;
+
+comment on function rdq._upkeep_and_warn(text[]) is 'Does the periodic work, and returns when it is due again.';
+
+-- Guard: calls a handler now, in the caller's transaction, and submits a task only if that fails.
+
+create or replace function rdq.guard(
+  queue text,
+  handlers text,
+  handler text,
+  payload jsonb,
+  lane text default null,
+  dedupe_key text default null,
+  give_up_at timestamptz default null
+) returns uuid
+language plpgsql
+as $$
+declare
+  task_id constant uuid := rdq.uuid_v7();
+  attempt record;
+begin
+  -- A wrong queue or a missing right must show at the first call, and not at the first that fails.
+  perform rdq.max_payload_bytes(queue), rdq._check_handlers(handlers), rdq._check_name('handler', handler);
+  if payload is null then
+    raise sqlstate 'RD002' using message = 'payload is null', hint = 'Give the arguments as a JSON object, or ''{}'' for none.';
+  end if;
+  -- The caller may have yet to satisfy a deferred constraint of its own.
+  attempt := rdq._call_handler(
+    handlers, handler, pg_catalog.convert_to(payload::text, 'UTF8'), task_id, is_event => false, is_edited => false, checks_deferred => false
+  );
+  if attempt.outcome = 'SUCCEEDS' then
+    return null;
+  elsif attempt.outcome = 'UNROUTABLE' then
+    raise sqlstate 'RD002' using
+      message = attempt.failure ->> 'message',
+      hint = 'Nothing was called or submitted. A handler is one function that returns void, with an argument for each key of the payload.';
+  end if;
+  perform rdq._pass_on_cancel(attempt.failure);
+  return rdq.submit(
+    queue, handler, payload, error => attempt.failure, task_id => task_id, lane => lane, dedupe_key => dedupe_key, give_up_at => give_up_at
+  );
+end
+$$;
+
+comment on function rdq.guard(text, text, text, jsonb, text, text, timestamptz) is
+'Calls a handler now, and submits a task only if that fails. Returns null if the call has succeeded. Otherwise its work is undone, and
+the result is the id of the task, whose first attempt is that failure. Both belong to the caller''s transaction.
+
+`handlers`, `handler` and `payload` are as for `rdq.work`. `lane`, `dedupe_key` and `give_up_at` are as for `rdq.submit`, and concern only
+the task. An unknown handler or argument is refused before anything runs. A cancel or a `statement_timeout` is not caught.
+
+Errors: RD001, RD002, RD003, RD006, RD007, RD010.';
+
+-- Rehearse: runs tasks against the functions and the data that this transaction sees, and undoes each at once.
+--
+-- The handler runs with the caller's rights. Only the task is read with the owner's, and handed over only if the caller may see all of it.
+
+create or replace function rdq.rehearse(handlers text, task_ids uuid[], patch jsonb default null)
+returns table (task_id uuid, outcome text, writes jsonb, error_type text, message text, stack text)
+language plpgsql
+-- Far below deadlock_timeout, so that in a deadlock the rehearsal gives way, and not real work.
+set lock_timeout = '100ms'
+as $$
+declare
+  ids uuid[];
+  attempt record;
+  before jsonb;
+  after jsonb;
+begin
+  ids := rdq._check_rehearsal(task_ids, nullif(patch, '{}'));
+  perform rdq._check_handlers(handlers);
+  after := rdq._rows_written();
+  foreach task_id in array ids loop
+    attempt := rdq._call_and_undo(handlers, task_id, nullif(patch, '{}'));
+    perform rdq._pass_on_cancel(attempt.failure);
+    before := after;
+    after := rdq._rows_written();
+    error_type := attempt.failure ->> 'type';
+    message := attempt.failure ->> 'message';
+    stack := attempt.failure ->> 'stack';
+    outcome := case when error_type = 'sql.55P03' then 'BLOCKED' else attempt.outcome end;
+    writes := case when outcome = 'SUCCEEDS' then rdq._rows_between(before, after) end;
+    return next;
+  end loop;
+  -- Frees the locks on the tables that were only read. The rows that were returned stay.
+  raise sqlstate 'RDUND';
+exception when sqlstate 'RDUND' then
+  null;
+end
+$$;
+
+comment on function rdq.rehearse(text, uuid[], jsonb) is
+'Runs tasks with the functions of a schema, and undoes each. So it shows what a redrive would do, also with a fix that this transaction
+has not committed. It takes up to 10,000 tasks, runs them one by one with the caller''s rights, and records nothing. `handlers` is as
+for `rdq.work`, and `patch` as for a redrive. The `outcome` of a task is one of these:
+
+- `SUCCEEDS`: `writes` counts the rows that it would write, as `{"insert public.ledger": 1}`, and the tasks that it would `submit`
+- `FAILS`: with the `error_type`, `message` and `stack` that the history would have
+- `UNROUTABLE`: a worker would release it, because the function or one of the arguments is unknown
+- `BLOCKED`: it has waited for a lock for 100 ms, so its outcome is unknown
+- `REDACTED`: it was not run, because a part of its payload is hidden from the caller
+
+Sequences advance, and what a handler does outside the transaction is not undone.
+
+Errors: RD002, RD003, RD007.';
+
+create or replace function rdq._check_rehearsal(task_ids uuid[], patch jsonb) returns uuid[]
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  redrive rdq.run;
+begin
+  perform rdq._require_anywhere('inspector');
+  if task_ids is null or cardinality(task_ids) > 0 and not rdq._is_count(cardinality(task_ids)) then
+    raise sqlstate 'RD002' using
+      message = coalesce('task_ids has ' || cardinality(task_ids) || ' elements', 'task_ids is null'),
+      hint = 'Give up to 10000 ids, as with array(select task_id from rdq.failures where ... limit 10000).';
+  end if;
+  perform rdq._require_for_task('inspector', (select t.queue from rdq.task t where t.id = g.id), g.id) from unnest(task_ids) g (id);
+  if patch is not null then
+    redrive := jsonb_populate_record(rdq._new_run('redrive', null, '{}'), '{"states": ["dead", "archived"], "edit": "patch"}');
+    redrive.patch := patch;
+    perform rdq._check_editable(redrive, task_ids, null);
+  end if;
+  return array(select g.id from unnest(task_ids) with ordinality g (id, place) group by g.id order by min(g.place));
+end
+$$;
+
+comment on function rdq._check_rehearsal(uuid[], jsonb) is
+'Returns the ids, each once. Refuses (RD002, RD003, RD007) tasks that the caller may not read, and a patch that a redrive would refuse.';
+
+create or replace function rdq._call_and_undo(handlers text, task_id uuid, patch jsonb, out outcome text, out failure jsonb)
+language plpgsql
+as $$
+declare
+  task constant record := rdq._task_to_rehearse(task_id, patch);
+begin
+  if task.payload is null then
+    outcome := 'REDACTED';
+    return;
+  end if;
+  -- This changes nothing. But a rollback restores which constraints are deferred only if its own block has said "set constraints".
+  set constraints rdq.task_pkey immediate;
+  select a.outcome, a.failure into outcome, failure
+  from rdq._call_handler(handlers, task.handler, task.payload, task_id, task.is_event, task.is_edited, checks_deferred => true) a;
+  -- Undoes the handler's work and settings, and frees its locks. Variables keep their values.
+  raise sqlstate 'RDUND';
+exception when sqlstate 'RDUND' then
+  null;
+end
+$$;
+
+comment on function rdq._call_and_undo(text, uuid, jsonb) is 'Rehearses one task. Returns what _call_handler() does, or REDACTED.';
+
+create or replace function rdq._task_to_rehearse(
+  task_id uuid, patch jsonb, out handler text, out payload bytea, out is_event boolean, out is_edited boolean
+)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  task constant rdq.task := rdq._task(task_id, 'inspector');
+  patched bytea;
+begin
+  if rdq._redacted(task.payload, rdq._hidden_paths(task.queue)) is not null then
+    return;
+  end if;
+  patched := rdq._patched(task, patch);
+  handler := task.handler;
+  payload := case when not rdq._is_same_json(patched, task.payload) then patched else task.payload end;
+  is_event := (task.headers ? 'rdq.event') is true;
+  is_edited := coalesce(task.first_payload_hash, sha256(task.payload)) <> sha256(payload);
+end
+$$;
+
+comment on function rdq._task_to_rehearse(uuid, jsonb) is
+'Returns a task as a worker would get it after a redrive with this patch; nulls if a part of its payload is hidden from the caller.';
+
+create or replace function rdq._rows_written() returns jsonb
+language plpgsql
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+begin
+  -- These counters include what was undone. pg_stat_xact_user_tables has them too, but takes many times as long.
+  return (
+    select coalesce(jsonb_object_agg(w.what, w.rows), '{}')
+    from (
+      select
+        case when c.oid = 'rdq.task'::regclass then 'submit' else w.verb || ' ' || coalesce(pg_partition_root(c.oid), c.oid::regclass) end as what,
+        sum(w.rows) as rows
+      from (
+        select c.oid, c.relnamespace, pg_stat_get_xact_tuples_inserted(c.oid) as inserted,
+          pg_stat_get_xact_tuples_updated(c.oid) as updated, pg_stat_get_xact_tuples_deleted(c.oid) as deleted
+        from pg_class c
+        where c.relkind = 'r' and not rdq._is_built_in(c.oid)
+      ) c
+      cross join lateral (values ('insert', c.inserted), ('update', c.updated), ('delete', c.deleted)) w (verb, rows)
+      -- The first condition drops most tables before they are taken apart.
+      where c.inserted + c.updated + c.deleted > 0 and w.rows > 0
+        and (c.relnamespace <> 'rdq'::regnamespace or c.oid = 'rdq.task'::regclass and w.verb = 'insert')
+      group by 1
+    ) w
+    having current_setting('track_counts')::boolean
+  );
+end
+$$;
+
+comment on function rdq._rows_written() is
+'Counts the rows that this transaction has written, by verb and table. Returns null if the server does not count them.';
+
+create or replace function rdq._rows_between(before jsonb, after jsonb) returns jsonb
+language sql immutable strict
+return (
+  select coalesce(jsonb_object_agg(a.key, n.rows), '{}')
+  from jsonb_each_text(after) a, lateral (select a.value::bigint - coalesce((before ->> a.key)::bigint, 0)) n (rows)
+  where n.rows > 0
+);
+
+comment on function rdq._rows_between(jsonb, jsonb) is 'Returns what was written between two results of _rows_written().';
 
 -- Creating, changing and dropping a queue, which concerns every layer that keeps something about it.
 --
@@ -32381,7 +33640,9 @@ select
   c.due,
   c.scheduled,
   l.in_flight,
-  l.expired,
+  l.expired - (
+    select count(*) from rdq._sql_attempts s where l.expired > 0 and s.queue = q.queue and s.expires_at <= statement_timestamp()
+  ) as expired,
   c.dead,
   statement_timestamp() - d.oldest_due_at as oldest_due_age,
   statement_timestamp() - c.oldest_dead_at as oldest_dead_age,
@@ -32410,7 +33671,7 @@ where (select rdq._queue_patterns('viewer')) is null
 comment on view rdq.queue_stats is
 'For each queue, how many tasks are due, scheduled, in flight and dead. `oldest_due_age` is the age of the oldest due
 task, and `oldest_dead_age` that of the oldest dead letter. `expired` counts the tasks in flight whose lease has ended
-and that no worker has reclaimed yet.
+and that no worker has reclaimed yet, except those whose handler is still running in `rdq.work`.
 
 - `retrying`: the due and scheduled tasks that have failed; `rdq.retry_groups` says why
 - `in_backoff`: those of them that are not due yet. The other `scheduled` tasks have not failed.
@@ -32427,6 +33688,38 @@ where (select rdq._queue_patterns('viewer')) is null
 comment on view rdq.endpoints is
 'The handlers that are HTTP callbacks. The header fields that are sent along are not shown.';
 
+create or replace function rdq._busy_runners() returns text[]
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+-- In the view itself, this search would make a query that asks for each queue seem dear enough to be compiled.
+as $$
+declare
+  patterns constant text[] := rdq._queue_patterns('viewer');
+begin
+  return array(
+    select r.runner
+    from rdq._sql_attempts a
+    join rdq.runner r on r.runner = a.runner
+    where a.queue = any (array(select q.queue from rdq.queue q))
+      and exists (select from rdq.queue q where (r.queues is null or q.queue = any (r.queues)) and rdq._permitted(q.queue, patterns))
+  );
+end
+$$;
+
+comment on function rdq._busy_runners() is 'Returns the calls of rdq.work that are in a handler, if the caller may see one of their queues.';
+
+create or replace view rdq._shown_runner as
+select
+  r.alive or starts_with(r.runner, 'rdq.work-') and r.runner = any ((select rdq._busy_runners())::text[]) as alive,
+  r.runner, r.host, r.version, r.code_version, r.queues, r.concurrency, r.in_flight, r.unreported, r.started_at, r.seen_at
+from rdq._runner r;
+
+comment on view rdq._shown_runner is 'Every runner, and whether it is alive: seen lately, or too busy with a handler in SQL to say so.';
+
 create or replace view rdq.runners with (security_barrier) as
 select
   r.runner, r.host, r.version, r.code_version,
@@ -32435,7 +33728,7 @@ select
   ) end as queues,
   r.concurrency, r.in_flight, r.unreported, r.started_at,
   r.seen_at, r.alive
-from rdq._runner r
+from rdq._shown_runner r
 -- Read once, not for each runner and each of its queues.
 cross join (select rdq._queue_patterns('viewer') offset 0) as p (patterns)
 where p.patterns is null or r.queues is null or exists (
@@ -32445,7 +33738,7 @@ where p.patterns is null or r.queues is null or exists (
 comment on view rdq.runners is
 'The runners that were seen in the last day: their queues, how many handlers they run, and how many results they
 have not reported yet. Null `queues` means all queues. `alive` is true if a runner was seen in the last 30
-seconds.';
+seconds, or is a call of `rdq.work` whose handler is running.';
 
 create or replace view rdq.audit_log with (security_barrier) as
 select
@@ -32714,29 +34007,29 @@ comment on function rdq._task_keys(text, text, integer, text) is
 -- Help: today's public functions and views, for somebody in psql. \df would also list the private and the superseded ones.
 
 create or replace view rdq.help with (security_barrier) as
-select t.topic, o.name || o.mark as name, s.clause as summary
+select t.topic, o.verb || o.name || o.mark as name, s.clause as summary
 from (
   (
-    select distinct on (1) p.proname::text, '()', obj_description(p.oid, 'pg_proc')
+    select distinct on (1) p.proname::text, case p.prokind when 'p' then 'call ' else '' end, '()', obj_description(p.oid, 'pg_proc')
     from pg_proc p where p.pronamespace = to_regnamespace('rdq') order by 1, length(obj_description(p.oid, 'pg_proc')) desc
   )
   union all
-  select c.relname, '', obj_description(c.oid, 'pg_class') from pg_class c where c.relnamespace = to_regnamespace('rdq') and c.relkind = 'v'
-) o (name, mark, comment)
+  select c.relname, '', '', obj_description(c.oid, 'pg_class') from pg_class c where c.relnamespace = to_regnamespace('rdq') and c.relkind = 'v'
+) o (name, verb, mark, comment)
 cross join translate(substring(o.comment from E'^(.*?)[.:;](?:\\s|$)'), E'\n`', ' ') s (clause)
 left join lateral (
   select t.place, t.topic
   from (
     values
-      (1, 'submit', '^(submit|hand_over|max_payload|uuid)'),
+      (1, 'submit', '^(submit|guard|withdraw|hand_over|max_payload|uuid)'),
       (2, 'causes', 'cause|^fail(ures|ing)|fingerprint|in_common|regroup|code_versions|recover'),
       (3, 'runs', '(^|_)runs?($|_)'),
-      (4, 'dead letters', '^(dlq|dead|archive|import)|^(redrive|restore|purge|skip)$'),
+      (4, 'dead letters', '^(dlq|dead|archive|import)|^(redrive|rehearse|restore|purge|skip)$'),
       (5, 'tasks', '^(tasks|running|retry|payload|history|envelope|search|full_id|why|attempt|cancel|erase)'),
       (6, 'queues', '(?<!refused_)queue|endpoint|retention|correct_times'),
       (7, 'lanes', 'lane'),
       (8, 'installation', 'doctor|help|version|revision|access|grants|token|audit|runners'),
-      (9, 'workers', 'claim|runner|worker|callbacks|exchange|heartbeat|is_edited|complete|fail|report|release|hand_back|tick|upkeep'),
+      (9, 'workers', 'claim|runner|work|callbacks|exchange|heartbeat|is_edited|complete|fail|report|release|hand_back|tick|upkeep'),
       (9, 'workers', 'next_due|idle|unless|refused|policies|redelivery'),
       (10, 'brokers', '^(source|take_in|origin|sent|settle|unread|sighted|hold_back|awaited|withhold|left_out)|review'),
       (11, 'servers', 'authenticate|session|known')
@@ -32747,7 +34040,8 @@ left join lateral (
 where o.name !~ '^_' and o.comment !~ 'Superseded by '
 order by t.place, o.name, o.mark;
 
-comment on view rdq.help is 'Today''s functions and views by topic, a line each. The name of a function ends with `()`.';
+comment on view rdq.help is 'Today''s functions and views by topic, a line each. The name of a function ends with `()`.
+That of a procedure also begins with `call`.';
 
 -- Hit: in which part of a task a search finds a term, and what it says of that task.
 
@@ -33591,11 +34885,18 @@ language sql stable
 -- Inlined into its callers. Reads lease_by_expiry.
 as $$
   select l.*
-  from rdq.lease l
-  where l.queue = _renewed_leases.queue and l.expires_at > statement_timestamp() and l.expires_at < rdq._sent_from()
+  from rdq._low_water_marks(array[_renewed_leases.queue]) w
+  cross join lateral (
+    select l.*
+    from rdq.lease l
+    where l.queue = w.queue and l.expires_at >= w.expires_from and l.expires_at < rdq._sent_from()
+      and (l.expires_at > statement_timestamp() or starts_with(l.runner, 'rdq.work-') and rdq._sql_session(l.task_id) is not null)
+    offset 0
+  ) l
 $$;
 
-comment on function rdq._renewed_leases(text) is 'Returns the leases of a queue that have neither expired nor been sent to a broker.';
+comment on function rdq._renewed_leases(text) is
+'Returns the leases of a queue that have neither expired nor been sent to a broker, and those that rdq.work holds beyond their end.';
 
 create or replace function rdq._long_attempts(settings rdq.queue)
 returns table (task_id uuid, handler text, runner text, age interval, usual interval, is_hung boolean)
@@ -33737,7 +35038,11 @@ begin
   recount := coalesce(stored.counted_at + 100 * stored.took < moment, clock_timestamp() - began_at >= rdq._slow_count());
   return query
   select
-    m.queue, m.paused_at is not null, c.due, c.scheduled, l.in_flight + coalesce(c.sent, 0), l.expired, c.dead,
+    m.queue, m.paused_at is not null, c.due, c.scheduled, l.in_flight + coalesce(c.sent, 0),
+    l.expired - (
+      select count(*) from rdq._sql_attempts s where l.expired > 0 and s.queue = c.queue and s.expires_at between m.expires_from and moment
+    ),
+    c.dead,
     moment - least(d.due_at, laned.due_at), moment - c.oldest_dead_at, c.counted_at, recount,
     l.in_flight + case
       -- A lane that is full or stopped has no turn.
@@ -34316,7 +35621,7 @@ as $$
   where q.blocked_by is null and ready.span > interval '1 minute'
     -- _doctor_sources() reports those that wait for an intake.
     and not rdq._returns(q.queue)
-    and (ready.span > interval '5 minutes' or not (w.alive > 0 or w.held))
+    and (ready.span > interval '5 minutes' or not (w.alive > 0 or w.held or rdq._is_between_calls(q.queue)))
   union all
   select
     'info', q.queue,
@@ -34344,12 +35649,20 @@ as $$
   union all
   select
     'warning', q.queue,
-    format('%s expired without being reclaimed, the first %s ago', rdq._with_noun((
-      select count(*) from (select from rdq.lease l where l.queue = q.queue and l.expires_at <= statement_timestamp() limit 1001) l
-    ), 'lease has', 'leases have'), rdq._in_words(q.expired_for)),
+    format('%s expired without being reclaimed, the first %s ago', rdq._with_noun(e.leases, 'lease has', 'leases have'), rdq._in_words(e.span)),
     format('select * from rdq.reclaim(queues => array[%L]);  -- every claim does this, so no worker seems to be alive', q.queue)
   from queue q
-  where q.expired_for > interval '30 seconds'
+  cross join lateral (
+    select count(*) as leases, statement_timestamp() - min(l.expires_at) as span
+    from (
+      select l.expires_at
+      from rdq.lease l
+      where l.queue = q.queue and l.expires_at <= statement_timestamp() and rdq._sql_session(l.task_id) is null
+      order by l.expires_at
+      limit 1001
+    ) l
+  ) e
+  where q.expired_for > interval '30 seconds' and e.span > interval '30 seconds'
 $$;
 
 comment on function rdq._doctor_waiting(text[]) is
@@ -34376,7 +35689,7 @@ as $$
     select
       count(*) filter (where r.alive) as alive,
       max(r.seen_at) as last_seen_at, (array_agg(r.runner order by r.seen_at desc))[1] as last_runner
-    from rdq._runner r
+    from rdq._shown_runner r
     where r.queues is null or _workers_of.queue = any (r.queues)
   ) r
   cross join (
@@ -34389,6 +35702,17 @@ $$;
 comment on function rdq._workers_of(text) is
 'Returns whether anybody works on a queue: how many runners were seen, and whether a worker holds a lease. finding
 says the same in words.';
+
+create or replace function rdq._is_between_calls(queue text) returns boolean
+language sql stable
+-- Each call of rdq.work removes its entry when it ends, so only its successes show that one was there a moment ago.
+return exists (
+  select
+  from rdq._successes_around(queue, statement_timestamp(), 1, 0) s
+  where starts_with(s.runner collate "C", 'rdq.work-') and s.finished_at > statement_timestamp() - interval '1 minute'
+);
+
+comment on function rdq._is_between_calls(text) is 'Tells whether the latest success of a queue was in rdq.work, less than a minute ago.';
 
 create or replace function rdq._due_tasks(queue text, with_lanes boolean) returns text
 language sql stable
@@ -34641,10 +35965,10 @@ as $$
       case
         when r.state = 'HALTED' then 'halted'
         when r.state = 'PAUSED' then 'paused'
-        when r.state = 'RUNNING' and r.next_due_at < statement_timestamp() - interval '5 minutes'
+        when r.state = 'RUNNING' and greatest(r.next_due_at, r.stepped_at) < statement_timestamp() - interval '5 minutes'
           and not exists (
             select
-            from rdq._runner x
+            from rdq._shown_runner x
             where x.alive
               and (x.queues is null or r.filter ->> 'queue' is null or r.filter ->> 'queue' = any (x.queues))
           )
@@ -34921,6 +36245,9 @@ comment on function rdq._doctor_tickets(text[]) is
 create or replace function rdq._doctor_attempts(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
 as $$
   -- Handlers whose attempts hang: the three with the most in each queue.
   select
@@ -34929,7 +36256,7 @@ as $$
       case a.attempts when 1 then 'seems' else 'seem' end, a.task_id, rdq._in_words(a.age), rdq._one_line(a.runner),
       coalesce('while recent successes took at most ' || rdq._in_words(a.usual + interval '1 second'),
         'and too few have succeeded to say what is usual')),
-    rdq._advice_if_hung(q.queue)
+    rdq._advice_on_attempt(q.queue, a.task_id)
   from rdq.queue q
   cross join lateral (
     select distinct on (attempts, a.handler) a.*, count(*) over (partition by a.handler) as attempts
@@ -34944,7 +36271,7 @@ as $$
   select
     -- It may have been replaced.
     case when f.last_failed_at > statement_timestamp() - interval '5 minutes'
-      or (select r.alive from rdq._runner r where r.runner = f.runner collate "C")
+      or (select r.alive from rdq._shown_runner r where r.runner = f.runner collate "C")
       then 'warning' else 'info'
     end,
     q.queue, f.summary,
@@ -34966,12 +36293,16 @@ $$;
 
 comment on function rdq._doctor_attempts(text[]) is 'Finds attempts that hang, runners that fail them, and schedules that end early.';
 
-create or replace function rdq._advice_if_hung(queue text) returns text
+create or replace function rdq._advice_on_attempt(queue text, task_id uuid) returns text
 language sql stable
-return format('select * from rdq.running_tasks where queue = %L order by claimed_at;'
-  '  -- if they hang, restart their runners, which hands the tasks back, and give the queue a handler_timeout', queue);
+return coalesce(
+  'select pg_cancel_backend(' || rdq._sql_session(task_id) || ');'
+    '  -- if it hangs; this fails the attempt and undoes its work. Give the role of rdq.work a statement_timeout',
+  format('select * from rdq.running_tasks where queue = %L order by claimed_at;'
+    '  -- if they hang, restart their runners, which hands the tasks back, and give the queue a handler_timeout', queue)
+);
 
-comment on function rdq._advice_if_hung(text) is 'Says what to do about the long attempts of a queue.';
+comment on function rdq._advice_on_attempt(text, uuid) is 'Says what to do about the long attempts of a queue, of which this task has one.';
 
 create or replace function rdq._held_slots(queues text[], patterns text[]) returns table (queue text, finding text, advice text)
 language plpgsql stable
@@ -34998,10 +36329,10 @@ begin
   select
     w.queue, format('; %s of %s running attempts %s, such as task %s of handler %s%s', a.long, r.attempts,
       case when a.is_hung then 'seem to hang' else 'have run for over an hour' end, a.task_id, a.handler, ' in queue ' || nullif(a.queue, w.queue)),
-    rdq._advice_if_hung(a.queue)
+    rdq._advice_on_attempt(a.queue, a.task_id)
   from (select unnest(queues) collate "C") w (queue)
   -- A runner shares its slots between its queues, so what hangs in one holds up the others.
-  cross join lateral (select array(select r.runner from rdq._runner r where r.alive and (r.queues is null or w.queue = any (r.queues))) offset 0) s (runners)
+  cross join lateral (select array(select r.runner from rdq._shown_runner r where r.alive and (r.queues is null or w.queue = any (r.queues))) offset 0) s (runners)
   cross join lateral (
     select a.*, count(*) over () as long
     from attempt a
@@ -35267,7 +36598,7 @@ as $$
     'error', 'schema rdq',
     format('PUBLIC may use %s in it, such as %s: it was restored without privileges, or somebody granted them',
       rdq._with_noun(count(*), 'function or table', 'functions and tables'), min(o.name)),
-    'revoke all on all functions in schema rdq from public; revoke all on all tables in schema rdq from public;'
+    'revoke all on all routines in schema rdq from public; revoke all on all tables in schema rdq from public;'
   from rdq._open_to_public() o (name)
   having count(*) > 0
   union all
@@ -36201,7 +37532,7 @@ language sql stable
 -- The keys stay, so that the row is still known as an edit.
 return rdq._masked_record(record, pattern) || (
   select coalesce(jsonb_object_agg(k.key, null) || jsonb_object_agg('erased', true), '{}')
-  from unnest('{payload, headers, lane}'::text[]) k (key)
+  from unnest('{payload, headers, lane, dedupe_key}'::text[]) k (key)
   where record -> k.key <> 'null' and (is_traced or k.key = 'payload' and rdq._readable(decode(record ->> 'payload', 'base64')) collate "C" ~ pattern)
 );
 
@@ -38149,7 +39480,7 @@ begin
       hint = 'To see what was granted: select * from rdq.grants;';
   end if;
   -- Other capabilities may need the same functions. So revoke everything, and grant again what is left.
-  execute format('revoke all on all functions in schema rdq from %s', was.role);
+  execute format('revoke all on all routines in schema rdq from %s', was.role);
   execute format('revoke all on all tables in schema rdq from %s', was.role);
   execute format('revoke all on schema rdq from %s', was.role);
   perform rdq._grant(revoke_access.role, a.capability) from rdq.access a where a.role = was.role;
@@ -38198,19 +39529,30 @@ comment on function rdq.my_access() is
 other roles count, and so do those that another capability includes. The owner of the schema has all, in `{*}`.
 Every capability may call it.';
 
+create or replace function rdq._handler_functions() returns text[]
+language sql immutable
+return '{_check_handlers, _find_handler, _arguments_of, _plan_call, _misfit, _as_jsonb, _as_text, _call_handler, _pass_on_cancel,
+  _payload_failure, _sql_failure, _sql_stack}'::text[];
+
+comment on function rdq._handler_functions() is
+'Returns the private functions that call a handler in SQL. They have only the rights of their caller, who must be able to execute them.';
+
 create or replace function rdq._capabilities()
 returns table (capability text, includes text[], names text[])
 language sql immutable
 as $$
   values
     ('producer', '{producer}'::text[],
-      '{version, revision, my_access, uuid_v7, submit, submit_many, submit_row, hand_over, hand_over_many, max_payload_bytes}'::text[]),
+      '{version, revision, my_access, uuid_v7, submit, submit_many, submit_row, hand_over, hand_over_many, max_payload_bytes,
+        withdraw, guard, _check_name, _is_name}'::text[] || rdq._handler_functions()),
     ('worker', '{worker, upkeep}',
       '{version, revision, my_access, exchange, claim, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
         upkeep, is_idle, wake_workers, unless_locked, is_edited, refused_queues, hand_back,
         policies, callbacks, callbacks_by_protocol, runner_seen, runner_gone, abandon_claim, redelivery, source_seen, take_in, origins, sent, settle,
         sent_to, source_findings, source_problem, hold_back, unread, unread_behind, sighted, settle_read,
-        withhold, letters_to_review, review_letters, left_out}'),
+        withhold, letters_to_review, review_letters, left_out,
+        work, _work_on_one, _sql_runner, _check_work, _upkeep_and_warn, _session_settings, _setting_names, _restore_settings,
+        _statement_timeout, _is_built_in}' || rdq._handler_functions()),
     ('viewer', '{viewer}',
       '{version, revision, my_access, tasks, queues, queue_settings, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
         dead_letter_trends, code_versions, cause_notes, redrive_progress, redrive_outlook, redrive_slow_start, cause_name, fix_evidence, cause_standing,
@@ -38221,10 +39563,11 @@ as $$
         lanes, lane_status, lane_health, lane_stats, why_waiting, dead_letter_totals, full_id, search, retention_summary, grants,
         _lane_names, _lane_states, _held_up_by, _doctor, _queue_patterns, _spent, _may_see_redrive, _payload_fields, _visible_activity,
         causes, failures, find_cause, _causes, _cause_names, _retry_fingerprint, _shown_filter, lane_tasks, recovering_tasks,
-        _recover_until, help,
+        _recover_until, _busy_runners, help,
         sources, awaited, origin_of, _sent_at, _sent_from, _sent_span, _word_characters}'),
     ('inspector', '{inspector, viewer}',
-      '{payload, payload_text, payloads, in_common, dlq_in_common, _hidden_by_queue, _shown_payload, _as_jsonb, _as_text}'),
+      '{payload, payload_text, payloads, in_common, dlq_in_common, _hidden_by_queue, _shown_payload, _as_jsonb, _as_text,
+        rehearse, _check_rehearsal, _call_and_undo, _task_to_rehearse, _rows_written, _rows_between, _is_built_in}' || rdq._handler_functions()),
     ('operator', '{operator, inspector, viewer, upkeep}',
       '{preview_run, start_run, advance_run, pause_run, resume_run, cancel_run, alter_run, revert_run, stop_recovery, resume_recovery,
         redrive, redrive_where, pause_redrive, resume_redrive, cancel_redrive, cancel, cancel_where, purge, purge_where,
@@ -38269,7 +39612,7 @@ begin
   execute format('grant usage on schema rdq to %I', role);
   -- Only what is missing: an upgrade does this for every role while it holds its locks.
   for privilege in
-    select 'execute on function ' || p.oid::regprocedure
+    select 'execute on routine ' || p.oid::regprocedure
     from pg_proc p
     where p.pronamespace = 'rdq'::regnamespace and p.proname = any (names)
       and not coalesce(p.proacl @> makeaclitem(grantee, p.proowner, 'execute', false), false)
@@ -38312,7 +39655,7 @@ comment on function rdq._forget_lost_roles() is 'Deletes the grants and tokens o
 create or replace function rdq._open_to_public() returns setof text
 language sql stable
 as $$
-  select 'function ' || p.oid::regprocedure
+  select 'routine ' || p.oid::regprocedure
   from pg_proc p
   where p.pronamespace = 'rdq'::regnamespace and has_function_privilege('public', p.oid, 'execute')
   union all
@@ -38405,13 +39748,13 @@ begin
     if from_0_1 or to_timestamp(stale.retired_at) < now() - interval '1 hour' then
       gone := gone || stale.signature::text;
     elsif stale.retired_at is null then
-      execute format('comment on function %s is %L', stale.signature,
+      execute format('comment on routine %s is %L', stale.signature,
         format('Retired at %s (Unix time); a later upgrade drops it.', extract(epoch from now())::bigint));
     end if;
   end loop;
   -- All in one statement, because they may depend on each other.
   if gone is not null then
-    execute 'drop function ' || array_to_string(gone, ', ');
+    execute 'drop routine ' || array_to_string(gone, ', ');
   end if;
 end
 $$;
@@ -38437,7 +39780,7 @@ begin
     join (
       select c.relname, 'select', 'table ' || c.oid::regclass from pg_class c where c.relnamespace = 'rdq'::regnamespace
       union all
-      select p.proname, 'execute', 'function ' || p.oid::regprocedure from pg_proc p where p.pronamespace = 'rdq'::regnamespace
+      select p.proname, 'execute', 'routine ' || p.oid::regprocedure from pg_proc p where p.pronamespace = 'rdq'::regnamespace
     ) o (name, privilege, object) using (name, privilege)
     where g.grantee in (select r.oid from pg_roles r where r.rolname <> current_user)
   loop
@@ -38454,7 +39797,7 @@ table rdq.causes;
 select * from rdq.in_common(array(select task_id from rdq.failures where queue = ''...'' and cause = ''...''));
 select * from rdq.start_run(''redrive'', ''{"queue": "...", "cause": "..."}'');';
 
-revoke all on all functions in schema rdq from public;
+revoke all on all routines in schema rdq from public;
 revoke all on all tables in schema rdq from public;
 
 do $$
