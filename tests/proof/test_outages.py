@@ -12,8 +12,8 @@ from proof.outages.life import live
 from proof.outages.world import draw, steady
 
 SAMPLE = range(1, 25)
-# Retention deletes the success that a bad task is judged by; deploys use up a letter's tries; bugs use
-# up the probes of an open breaker.
+# Retention deletes the success that a bad task is judged by; deploys use up a letter's tries;
+# bugs use up the probes of an open breaker.
 CORNERS = (85, 5055, 9551)
 BUSY = {"tasks": 1500, "hours": 5, "batch": 10}
 
