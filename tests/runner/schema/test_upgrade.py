@@ -232,13 +232,18 @@ def test_psql_says_what_to_do_about_a_lock(installed):
 
 
 @pytest.mark.parametrize(
-    "old", ["function rdq._old() returns integer return 1", "procedure rdq._old() begin atomic end"]
+    ("old", "call"),
+    [
+        ("function rdq._old() returns integer return 1", "select rdq._old()"),
+        ("procedure rdq._old(out one integer) begin atomic select 1; end", "call rdq._old(null)"),
+    ],
+    ids=["function", "procedure"],
 )
-def test_a_private_routine_outlives_its_version_by_an_hour(installed, old):
+def test_a_private_routine_outlives_its_version_by_an_hour(installed, old, call):
     execute(installed, f"create {old}; create function rdq.users_own() returns integer return 1")
     for _ in range(2):
         migrate(installed, reload=True)
-        assert execute(installed, "select to_regproc('rdq._old')") == [("rdq._old",)]
+        assert execute(installed, call) == [(1,)]
     [(comment,)] = execute(installed, "select obj_description('rdq._old()'::regprocedure)")
     earlier = re.sub(r"\d+", lambda time: str(int(time[0]) - 3601), comment)
     execute(installed, f"comment on routine rdq._old() is '{earlier}'")
