@@ -23,7 +23,8 @@ from rdq_runner.schema.migrate import MigrationError, Report, migrate
 Connection = psycopg.Connection[Any]
 
 FRONT_FILES: Final = (
-    *("base/revision.sql", "base/failure.sql"),
+    *("base/revision.sql", "base/storable.sql", "base/template.sql"),
+    *("base/failure.sql", "base/named_stack.sql"),
     *("cluster/commit.sql", "cluster/coordinator/front.sql"),
 )
 

@@ -23,6 +23,7 @@ from rdq_runner.database.functions import SUBMIT, SUBMIT_MANY, SUBMIT_PLAIN
 from rdq_runner.producers import tracing
 from rdq_runner.producers.connections import Rows, Statement, send, send_async
 from rdq_runner.tasks import payload_types, unset_fields
+from rdq_runner.tasks.batches import stacks_once
 from rdq_runner.tasks.outcomes import describe
 from rdq_runner.text import storable
 
@@ -168,7 +169,8 @@ def submit_many(connection: object, queue: str, tasks: Iterable[NewTask]) -> lis
 
     Either all tasks are submitted or none.
 
-    An `error` that several tasks share is sent only once.
+    An `error` that several tasks share is sent only once, and so is a stack in which only the
+    message differs.
 
     :param tasks: dictionaries with the keys `handler` and `payload`, and those of `TaskOptions`.
     :raises TypeError, ValueError: as `submit`; the message names the task, such as ``tasks[3]``.
@@ -283,7 +285,8 @@ def _many(queue: str, items: list[dict[str, Any]]) -> Statement:
         names = {"handlers": "handler", "payloads": "payload", "content_types": "content_type"}
         arrays = {array: [item[name] for item in items] for array, name in names.items()}
         return Statement(SUBMIT_PLAIN, {"queue": queue, **arrays})
-    for item in items:
+    for item, error in zip(items, stacks_once(item["error"] for item in items), strict=True):
+        item["error"] = error
         item["payload_base64"] = b64encode(item.pop("payload")).decode()
     written = [{name: value for name, value in i.items() if value is not None} for i in items]
     return Statement(SUBMIT_MANY, {"queue": queue, "tasks": json.dumps(written)})

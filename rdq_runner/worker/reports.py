@@ -25,6 +25,7 @@ from rdq_runner.database.rows import ReportResult
 from rdq_runner.database.session_loop import Loop, Wakeup
 from rdq_runner.database.sessions import Session, is_outage
 from rdq_runner.monitoring.counters import Metrics
+from rdq_runner.tasks.batches import stacks_once
 from rdq_runner.tasks.deploys import fail_if_edited
 from rdq_runner.tasks.leases import Lease, Leases, ids_and_tokens
 from rdq_runner.tasks.outcomes import Committed, Failure, Release
@@ -223,7 +224,7 @@ class Reports(Loop):
     def _report(self, rdq: Functions, leases: list[Lease]) -> psycopg.Error | None:
         """Report attempts; return the error if the database will never accept one of them."""
         try:
-            answer = rdq.report(*ids_and_tokens(leases), [*_failures(leases)])
+            answer = rdq.report(*ids_and_tokens(leases), [*stacks_once(_failures(leases))])
         except psycopg.Error as error:
             if is_outage(error):  # includes a locked lease, which `_separating` handles
                 raise

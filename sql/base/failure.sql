@@ -1,7 +1,7 @@
 -- Failure: what a worker may report, or a producer submit, as the failure of an attempt.
 --
--- In a batch, a failure that repeats may be sent as a number: the position of the first, counted from 1. The front of a
--- Citus cluster has this file too, because it splits batches.
+-- In a batch, a failure that repeats may be sent as a number: the position of the first, counted from 1. named_stack.sql has
+-- a second short form. The front of a Citus cluster has both files too, because it splits batches.
 
 create or replace function rdq._failure_numbers(failures jsonb[], are_submitted boolean) returns integer[]
 language plpgsql
@@ -9,15 +9,12 @@ as $$
 begin
   return array(
     select case
-      when jsonb_typeof(f.failure) = 'number' and f.failure::numeric between 1 and f.place - 1
-        and min_scale(f.failure::numeric) = 0 and jsonb_typeof(failures[f.failure::integer]) = 'object' then f.failure::integer
+      when rdq._is_earlier(f.failure, f.place) and jsonb_typeof(failures[f.failure::integer]) = 'object' then f.failure::integer
       when jsonb_typeof(f.failure) = 'object' and rdq._is_class(f.failure ->> 'class')
         -- Often one exception has failed a producer's whole batch. Details can be equal that read differently, as 1 and 1.0.
         then case when are_submitted and not f.failure ? 'detail' and f.failure = failures[1] then 1 else f.place end
       -- Called only for what is wrong. Calling it for each failure would take a tenth of the time of the report.
-      when f.failure <> 'null' then (select 0 from rdq._check_failure(
-        case when are_submitted then format('tasks[%s]: error', f.place - 1) else format('failures[%s]', f.place) end, f.failure
-      ))
+      when f.failure <> 'null' then (select 0 from rdq._check_failure(rdq._failure_name(f.place, are_submitted), f.failure))
     end
     from unnest(failures) with ordinality as f (failure, place)
   );
@@ -27,6 +24,18 @@ $$;
 comment on function rdq._failure_numbers(jsonb[], boolean) is
 'Returns for each element its own position, or that of the failure which it repeats, or null if it is no failure. Refuses
 (RD002) an invalid one.';
+
+create or replace function rdq._is_earlier(number jsonb, place bigint) returns boolean
+language sql immutable
+return case when jsonb_typeof(number) = 'number' then number::numeric between 1 and place - 1 and min_scale(number::numeric) = 0 else false end;
+
+comment on function rdq._is_earlier(jsonb, bigint) is 'Tells whether a value is the position of an element before this place.';
+
+create or replace function rdq._failure_name(place bigint, are_submitted boolean) returns text
+language sql stable
+return case when are_submitted then format('tasks[%s]: error', place - 1) else format('failures[%s]', place) end;
+
+comment on function rdq._failure_name(bigint, boolean) is 'Returns what an error calls the failure at a place of a batch.';
 
 create or replace function rdq._check_failure(argument text, failure jsonb) returns void
 language plpgsql

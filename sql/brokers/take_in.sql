@@ -379,7 +379,7 @@ return case
   when jsonb_typeof(letter -> 'error') is distinct from 'object' then '{}'
   when letter #>> '{error,class}' = 'PERMANENT' then letter -> 'error'
   else (letter -> 'error') - 'class' - 'chains'
-end;
+end - 'rdq_stack';
 
 comment on function rdq._failure_of(jsonb) is 'Returns the failure of a letter. Only error_rules may call it TRANSIENT.';
 

@@ -226,7 +226,7 @@ begin
     )
     select t.task_id, 1, 0, t.queue, 'FAILED', t.error_class, t.error_type, t.message, t.stack, t.detail, least(t.failed_at, moment),
       t.not_before, case
-        when t.error_class = 'PERMANENT' then rdq._reports_refusal(errors[t.number])
+        when t.error_class = 'PERMANENT' then rdq._reports_refusal(rdq._whole_failure(errors, t.number))
         when rdq._is_classified(coalesce(t.gave_up, errors[t.number])) then false
       end,
       rdq._zoned_time('error.gave_up.expires', t.gave_up ->> 'expires')
@@ -259,11 +259,12 @@ begin
       from (
         select d.stack collate "C" as key, min(d.number) as number from dying d where rdq._is_template_key(d.stack) group by 1 having min(d.number) < max(d.number)
       ) k
-      cross join lateral rdq._read_failure(errors[k.number], settings.queue) f
+      cross join lateral rdq._read_failure(errors[rdq._stack_number(errors, k.number)], settings.queue) f
     ),
     cause as materialized (
       select c.*, rdq._fingerprint(
-        c.handler, coalesce(f.error_type, c.verdict), f.message, f.stack, nullif(f.detail ->> 'rdq_cause', ''), (select s.frames from shared s) ->> c.key
+        c.handler, coalesce(f.error_type, c.verdict), f.message, rdq._clip_stack(rdq._stack_in(errors, c.number)),
+        nullif(f.detail ->> 'rdq_cause', ''), (select s.frames from shared s) ->> c.key
       ) as fingerprint
       from (select distinct d.number, d.handler, d.verdict, d.stack collate "C" as key from dying d) c
       cross join lateral rdq._read_failure(errors[c.number], settings.queue) f

@@ -12,15 +12,17 @@ declare
   given record;
   failure rdq._failure;
   last_queue text collate "C";
+  last_number integer;
   was_marked boolean;
   last_shared text collate "C";
   stack text;
+  its_message text;
   place integer;
 begin
   -- Stacks that are stored as one come together, so a failure whose stack is not new has that of the failure before it.
   for given in
     select g.queue, g.number, g.places, f.error_class, f.error_type, f.message, f.detail, m.stack is not null as is_marked,
-      coalesce(m.stack, f.stack) collate "C" as shared
+      coalesce(m.stack, f.stack) collate "C" as shared, nullif(rdq._stack_number(failures, g.number), g.number) as named
     from (
       select g.queue collate "C", g.number, failures[g.number] as failure, array_agg(g.place) as places
       from unnest(queues, numbers) with ordinality g (queue, number, place)
@@ -28,16 +30,18 @@ begin
     ) g
     cross join lateral (select f.* from rdq._read_failure(g.failure, g.queue) f offset 0) f
     cross join lateral (select rdq._padded_template(f.stack, f.message) offset 0) m (stack)
-    order by g.queue, is_marked, shared
+    order by g.queue, named, is_marked, shared
   loop
-    if (given.queue = last_queue and given.is_marked = was_marked and given.shared = last_shared) is not true then
+    if (given.queue = last_queue and (given.named = last_number or given.is_marked = was_marked and given.shared = last_shared)) is not true then
       last_queue := given.queue;
+      last_number := coalesce(given.named, given.number);
       was_marked := given.is_marked;
       last_shared := given.shared;
-      stack := rdq._clip_stack(failures[given.number] ->> 'stack');
+      stack := rdq._clip_stack(failures[last_number] ->> 'stack');
+      its_message := rdq._clip_message(failures[last_number] ->> 'message');
       stack := case
-        when are_submitted and rdq._is_serializable() then rdq._copy_stack(given.queue, stack, given.message)
-        else rdq._store_stack(given.queue, stack, given.message)
+        when are_submitted and rdq._is_serializable() then rdq._copy_stack(given.queue, stack, its_message)
+        else rdq._store_stack(given.queue, stack, its_message)
       end;
     end if;
     if are_submitted and failures[given.number] @> '{"class": "PERMANENT", "gave_up": {}}' then

@@ -102,7 +102,9 @@ comment on function rdq.report(uuid[], uuid[], jsonb[]) is
 is an object `{"type", "message", "stack", "detail", "class", "retry_after"}`; `retry_after` is in seconds or an
 interval. `cause` names the cause, in up to 255 bytes: it replaces message and stack in the fingerprint, and is stored
 as the key `rdq_cause` of the detail. To send a failure only once, give the number `n` where the earlier `failures[n]`
-repeats. Two more keys may be true:
+repeats. To send a stack only once, give `[n, failure]`: this failure has no `stack`, and gets that of the earlier object
+`failures[n]`, with its own `message` wherever that one''s stands. A stack that is named may have 60 KiB, and all that a
+call names 16 MiB. Two more keys may be true:
 
 - `hold_lane`: the whole lane of the task waits for `retry_after`
 - `still_running`: the handler could not be stopped, as after a timeout. It counts for limits and strict order until
@@ -251,7 +253,7 @@ begin
     perform rdq._require_anywhere('worker');
   end if;
   if failures is not null then
-    failures := rdq._checked_failures(failures, cardinality(task_ids));
+    failures := rdq._resolve_stacks(rdq._checked_failures(failures, cardinality(task_ids)), are_submitted => false);
   end if;
 
   -- 1. Delete the leases. Where every pair of id and token has found its lease, the pairs need no check.

@@ -73,7 +73,7 @@ begin
       outcome := 'running';
       return;
     elsif num_nonnulls(dedupe_key, error, task_id) > 0 then
-      admitted := rdq._admit(array[given], array[run_at], array[error], is_batch => false);
+      admitted := rdq._admit(array[given], array[run_at], array[error - 'rdq_stack'], is_batch => false);
       task_id := admitted.answers[1];
       outcome := admitted.outcomes[1];
       return;

@@ -14,6 +14,7 @@ submitted, and the error names the item.
 Each task is an object whose keys are the parameters of `rdq.submit`. A `payload` that is a string is stored as
 text, any other as JSON; `payload_base64` is for bytes. `run_at` and `give_up_at` are ISO 8601 times with their
 offset from UTC. An `error` that repeats may be the position of the earlier task that has it, counted from 1.
+With such a position `n`, `[n, error]` names only the stack, as in `rdq.report`.
 `jsonb` rewrites a JSON payload: pass the tasks as `json` or `text` if its exact bytes matter.
 
 Errors: as for `rdq.submit`.';
@@ -93,7 +94,7 @@ begin
     raise;
   end;
   if not are_new then
-    return query select a.* from rdq._admit_batch(tasks, run_ats, errors) a;
+    return query select a.* from rdq._admit_batch(tasks, run_ats, rdq._resolve_stacks(errors, are_submitted => true)) a;
   else
     return query select unnest(rdq._insert_new(tasks, settings.notify)), 'new';
   end if;
@@ -126,7 +127,8 @@ begin
     count(n.error) + count(n.task_id) + count((n.task).dedupe_key) = 0
   into tasks, run_ats, errors, are_new
   from (
-    select i.run_at, i.error, i.task_id, i.lane, rdq._new_submission(
+    select i.run_at, i.error, i.task_id, i.lane, case when rdq._names_a_stack(i.error) then i.error -> 1 else i.error end as failure,
+    rdq._new_submission(
       id => coalesce(i.task_id, rdq.uuid_v7()),
       queue => settings.queue,
       handler => i.handler,
@@ -179,13 +181,13 @@ begin
         nullif((n.task).headers, '{}'), n.run_at, (n.task).give_up_at, (n.task).max_attempts, (n.task).dedupe_key,
         (n.task).handler_version, nullif(rdq._is_lane(n.lane), true), nullif(
           jsonb_typeof(n.error) = 'number'
-            or (jsonb_typeof(n.error) = 'object' and rdq._is_class(n.error ->> 'class') and not n.error ? 'at'), true
+            or (jsonb_typeof(n.failure) = 'object' and rdq._is_class(n.failure ->> 'class') and not n.failure ? 'at'), true
         )
       )
     ) then true
-    -- _admit() checks a number, which needs the other items.
+    -- A position is checked later, because that needs the other items.
     else (select true from rdq._check_task(
-      n.task, n.run_at, case when jsonb_typeof(n.error) <> 'number' then n.error end, settings.max_payload_bytes
+      n.task, n.run_at, case when jsonb_typeof(n.error) <> 'number' then n.failure end, settings.max_payload_bytes
     ))
   end;
 end

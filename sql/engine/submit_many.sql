@@ -25,7 +25,8 @@ task. If one task is wrong, none is submitted, and the error names the item.
 - `content_types`: `application/octet-stream` where it is null
 - `options`: the other parameters of `rdq.submit` as objects, such as `{"dedupe_key": "order 42"}`; null where there
   are none. Times are ISO 8601 with their offset from UTC. To send an `error` only once, give in its place the position
-  of the earlier task that has it, counted from 1.
+  of the earlier task that has it, counted from 1. With such a position `n`, `[n, error]` names only the stack, as in
+  `rdq.report`.
 
 This is the fastest way to submit many tasks if they have no `options`, and if the driver sends arrays in binary. If it
 sends them without their types, add casts: `$2::text[], $3::bytea[]`.

@@ -44,6 +44,25 @@ def failures(seed, shapes, each=6):
     return made
 
 
+def awkward(seed, shapes, each=6):
+    """Return `failures` of every class, with some whose texts are cut or whose messages overlap."""
+    random, made = Random(seed), failures(seed, shapes, each)
+    frames = '  File "/srv/shop.py", line 12, in pay\n    pay()\n' * 4
+    for shape in (frames + "E: {}", frames + "E: {}\n" * 8, frames * 400 + "E: {}", "E: {}"):
+        for first in ("aa", "pay", "order 7", "", MARK, "é" * 3000):
+            others = ("aaa", "a", "", "pay", MARK, "é" * 3000, "x\nCaused by: O", "order 8", first)
+            for message in (first, *random.sample(others, 4)):
+                stack = f"{len(made) // 5}\n" + shape.replace("{}", message)
+                made.append({"message": message, "stack": stack})
+    kinds = [{"type": "E"}, {"type": "E", "class": "TRANSIENT"}, {"type": "E", "cause": "c"}]
+    kinds += [{"type": "http.401", "class": "PERMANENT"}] * 2
+    return [
+        {"message": each["message"] or "", "stack": each["stack"], **random.choice(kinds)}
+        | random.choice([{}, {}, {"detail": {"place": place}}, {"retry_after": 60}])
+        for place, each in enumerate(made)
+    ]
+
+
 def report(db, given):
     """Let a task die of each failure, in one call, and return the ids."""
     db.execute("select rdq.submit('q', 'h', 'x') from generate_series(1, %s)", [len(given)])
@@ -62,3 +81,37 @@ def stored(db, ids):
         cross join rdq.history(g.task_id) h
         order by g.ordinality"""
     return db.execute(query, [ids]).fetchall()
+
+
+RECORDED = """
+    select convert_from(t.payload, 'UTF8')::integer, h.stack, h.message, h.error_type, h.error_class,
+      h.detail, a.is_refusal, a.asked_until is not null, d.reason, d.fingerprint,
+      rdq._cause_of(t.handler, a, null)
+    from rdq.task t
+    join rdq.attempt a on a.task_id = t.id
+    cross join rdq.history(t.id) h
+    left join rdq.dead d on d.task_id = t.id
+    where t.queue = %s
+    order by 1"""
+"""All that is kept of the failures of a queue whose payloads are their places."""
+
+
+def hand_over(db, queue, given):
+    """Hand over failures in arrays. Each task has its place as its payload and its lane."""
+    places = [*map(str, range(len(given)))]
+    options = [json.dumps({"lane": n, "error": e}) for n, e in zip(places, given, strict=True)]
+    db.execute(
+        "select rdq.hand_over_many(%s, %s::text[], %s::text[]::bytea[], null, %s::jsonb[])",
+        [queue, ["h"] * len(given), places, options],
+    )
+
+
+def tasks_with(given):
+    return [
+        {"handler": "h", "payload": str(place), "lane": str(place), "error": error}
+        for place, error in enumerate(given)
+    ]
+
+
+def submit_text(db, queue, given):
+    db.execute("select rdq.submit_many(%s, %s::text)", [queue, json.dumps(tasks_with(given))])

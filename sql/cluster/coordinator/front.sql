@@ -109,6 +109,7 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
   keys text[];
+  given jsonb[];
   errors jsonb[];
   part record;
   places bigint[];
@@ -122,10 +123,11 @@ begin
   if coalesce(keys, '{}') = '{}' then
     return rdq._send(rdq._key(queue, null, null), form, queue, handlers, payloads, content_types, options, tasks);
   end if;
-  errors := array(
+  given := array(
     select coalesce(t.option, t.task) -> 'error'
     from rows from (unnest(options), jsonb_array_elements(tasks::jsonb)) t (option, task)
   );
+  errors := rdq._resolve_stacks(given, are_submitted => true);
   -- One call for each node, always in the same order, so that two batches do not deadlock across nodes.
   for part in
     select
@@ -140,8 +142,12 @@ begin
       unnest(keys), unnest(handlers), unnest(payloads), unnest(content_types), unnest(options), json_array_elements(tasks::json),
       unnest(rdq._failure_numbers(errors, are_submitted => true))
     ) with ordinality as t (key, handler, payload, content_type, option, task, number, place)
-    -- A failure that repeats is written out, because the first may go to another node.
-    cross join lateral (select case when t.number < t.place then jsonb_build_object('error', errors[t.number]) end) r (repeated)
+    -- A failure that names an earlier one is written out, because that one may go to another node.
+    cross join lateral (
+      select case when t.number < t.place or rdq._names_a_stack(given[t.place]) then
+        jsonb_build_object('error', rdq._whole_failure(errors, t.number))
+      end
+    ) r (repeated)
     group by rdq_citus.group_of(t.key)
     order by rdq_citus.group_of(t.key)
   loop

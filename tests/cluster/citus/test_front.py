@@ -17,6 +17,7 @@ from rdq_runner.database.version import REVISION
 from rdq_runner.schema.install_statement import install_statement
 from rdq_runner.schema.migrate import migrate
 from rdq_runner.schema.uninstall import uninstall
+from rdq_runner.tasks.batches import stacks_once
 from tests.cluster.citus.shop import (
     as_role,
     ask,
@@ -30,6 +31,7 @@ from tests.cluster.citus.shop import (
 from tests.runner.schema.releases import SECOND, Release
 from tests.support.commands import ROOT, rdq_runner
 from tests.support.runners import RunnerProcess
+from tests.support.stacks import RECORDED, awkward, hand_over, submit_text
 from tests.support.waiting import wait_until
 
 STORED = """
@@ -310,6 +312,32 @@ def test_a_failure_that_is_sent_once_reaches_every_node_of_a_spread_batch(front)
     assert sorted(row for its_rows in rows for row in its_rows) == sorted(2 * expected)
     wrong = f"[{','.join(items[1:])}]"
     assert "tasks[2]: error is not" in refusal(front.dsn, as_text, q=queue, tasks=wrong)[1]
+
+
+@pytest.mark.parametrize("by_lane", [False, True])
+def test_every_named_stack_comes_back_from_its_node_exactly_and_with_the_same_fingerprint(
+    front, by_lane
+):
+    def recorded(enter, batch):
+        queue = uuid4().hex
+        on_nodes(front, "select rdq.create_queue(%s)", queue)
+        spread(front.dsn, queue, by_lane=by_lane)
+        with psycopg.connect(front.dsn) as db:
+            enter(db, queue, batch)
+        rows = on_nodes(front, RECORDED, queue)
+        assert all(rows) is by_lane
+        return sorted(rows[0] + rows[1])
+
+    given = awkward("front", 30)
+    short = [*stacks_once(given)]
+    given.append(given[-1])
+    short.append(len(short))
+    whole = recorded(hand_over, given)
+    assert len(whole) == len(given)
+    assert recorded(hand_over, short) == whole
+    assert recorded(submit_text, short) == whole
+    with pytest.raises(psycopg.Error, match=r"tasks\[1\]: error cannot name that stack"):
+        recorded(hand_over, [given[0], [2, {}]])
 
 
 def test_tasks_of_an_unchanged_producer_die_and_are_redriven_with_a_canary_on_both_nodes(

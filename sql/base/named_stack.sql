@@ -1,0 +1,122 @@
+-- Named stacks: in a batch, [n, failure] is a failure that has the stack of the earlier one at position n, with its own message
+-- in place of that one's. It is recorded as if it had been sent whole, but its stack is not sent, parsed or compared.
+--
+-- The form is not an object. So an older schema refuses it, and cannot store the failure without its stack.
+--
+-- Whoever takes a batch first calls _resolve_stacks(). After that each failure is an object again, but one that shares the stored
+-- stack of another has only that position, under the key rdq_stack. So always read a stack with _stack_in(). Whoever
+-- takes failures in another way removes that key.
+
+create or replace function rdq._resolve_stacks(failures jsonb[], are_submitted boolean) returns jsonb[]
+language plpgsql
+as $$
+declare
+  -- Less than a stack that has been cut, so no stack that is named has been, and none that results will be.
+  longest constant integer := 60 * 1024;
+  -- A few bytes can name a long stack, or put a long message into it thousands of times.
+  room bigint := 16 * 1024 * 1024;
+  resolved jsonb[] := failures;
+  given jsonb;
+  place integer := 0;
+  named record;
+  last_number jsonb;
+  failure jsonb;
+  message text collate "C";
+  size bigint;
+begin
+  foreach given in array coalesce(failures, '{}') loop
+    place := place + 1;
+    if rdq._names_a_stack(given) then
+      if given -> 0 is distinct from last_number then
+        last_number := given -> 0;
+        named := rdq._named_stack(case when rdq._is_earlier(last_number, place) then failures[last_number::integer] end, longest);
+      end if;
+      failure := given -> 1;
+      message := coalesce(failure ->> 'message', '');
+      size := octet_length(named.stack) + named.messages * greatest(octet_length(message) - octet_length(named.message), 0);
+      room := room - size;
+      if size is null or size > longest or room < 0 or failure ? 'stack' then
+        raise sqlstate 'RD002' using
+          message = format('%s cannot name that stack: %s', rdq._failure_name(place, are_submitted), case
+            when failure ? 'stack' then 'it has one of its own'
+            when size is null then 'there is no earlier object with a stack at its position'
+            when size > longest then 'it has more than 60 KiB, with one of the two messages'
+            else 'all that this call names have more than 16 MiB'
+          end),
+          hint = 'In [n, failure], n is the position of an earlier failure, counted from 1. You can always send the stack itself.';
+      end if;
+      resolved[place] := case
+        when message = named.message or named.fits_others and message <> '' and message = rdq._clip_message(message)
+          then rdq._clip_failure(failure) || jsonb_build_object('rdq_stack', last_number::integer)
+        else rdq._clip_failure(failure - 'rdq_stack' || jsonb_build_object('stack', replace(named.stack collate "C", named.message, message)))
+      end;
+    elsif given -> 'rdq_stack' is not null then
+      -- Ignored, like any key that is not documented.
+      resolved[place] := given - 'rdq_stack';
+    end if;
+  end loop;
+  return resolved;
+end
+$$;
+
+comment on function rdq._resolve_stacks(jsonb[], boolean) is
+'Returns a batch, counted from 1, in which each [n, failure] has become an object. Refuses (RD002) a wrong position, and stacks that
+are too large.';
+
+create or replace function rdq._names_a_stack(given jsonb) returns boolean
+language sql immutable
+return (jsonb_typeof(given -> 1) = 'object' and given -> 2 is null) is true;
+
+comment on function rdq._names_a_stack(jsonb) is 'Tells whether an element of a batch has the form [n, failure].';
+
+create or replace function rdq._named_stack(failure jsonb, longest integer, out stack text, out message text, out messages bigint, out fits_others boolean)
+language plpgsql immutable
+as $$
+declare
+  marked text collate "C";
+begin
+  stack := failure ->> 'stack';
+  message := coalesce(failure ->> 'message', '');
+  messages := 0;
+  if octet_length(stack) <= longest then
+    marked := replace(stack collate "C", message, rdq._message_mark());
+    messages := (octet_length(stack) - octet_length(replace(stack collate "C", message, ''))) / greatest(octet_length(message), 1);
+    -- A template lacks a message that is cut, or that is part of a word.
+    fits_others := marked = coalesce(rdq._template(stack, rdq._clip_message(message)), stack) and message = rdq._clip_message(message)
+      and strpos(stack collate "C", rdq._message_mark()) = 0;
+  end if;
+end
+$$;
+
+comment on function rdq._named_stack(jsonb, integer) is
+'Returns the stack and message of a failure, and how often the message is in the stack. fits_others says that what is stored of this
+stack is also right for another message.';
+
+create or replace function rdq._stack_number(failures jsonb[], number bigint) returns bigint
+language sql immutable
+return coalesce((failures[number] -> 'rdq_stack')::bigint, number);
+
+comment on function rdq._stack_number(jsonb[], bigint) is
+'Returns the position of the failure whose stack is stored for failures[number]; usually that is its own.';
+
+create or replace function rdq._stack_in(failures jsonb[], number bigint) returns text
+language sql immutable
+return coalesce(failures[number] ->> 'stack', replace(
+  (failures[rdq._stack_number(failures, number)] ->> 'stack') collate "C",
+  coalesce(failures[rdq._stack_number(failures, number)] ->> 'message', ''), coalesce(failures[number] ->> 'message', '')
+));
+
+comment on function rdq._stack_in(jsonb[], bigint) is 'Returns the stack of failures[number], whether it was sent or named.';
+
+create or replace function rdq._whole_failure(failures jsonb[], number bigint) returns jsonb
+language plpgsql stable
+as $$
+begin
+  return case
+    when failures[number] ? 'rdq_stack' then failures[number] - 'rdq_stack' || jsonb_build_object('stack', rdq._stack_in(failures, number))
+    else failures[number]
+  end;
+end
+$$;
+
+comment on function rdq._whole_failure(jsonb[], bigint) is 'Returns failures[number] as if its stack had been sent.';
