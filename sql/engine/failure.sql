@@ -30,7 +30,7 @@ begin
     ) g
     cross join lateral (select f.* from rdq._read_failure(g.failure, g.queue) f offset 0) f
     cross join lateral (select rdq._padded_template(f.stack, f.message) offset 0) m (stack)
-    order by g.queue, named, is_marked, shared
+    order by g.queue, named nulls first, is_marked, shared
   loop
     if (given.queue = last_queue and (given.named = last_number or given.is_marked = was_marked and given.shared = last_shared)) is not true then
       last_queue := given.queue;

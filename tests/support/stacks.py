@@ -84,8 +84,8 @@ def stored(db, ids):
 
 
 RECORDED = """
-    select convert_from(t.payload, 'UTF8')::integer, h.stack, h.message, h.error_type, h.error_class,
-      h.detail, a.is_refusal, a.asked_until is not null, d.reason, d.fingerprint,
+    select convert_from(t.payload, 'UTF8')::integer, h.stack, h.message, h.error_type,
+      h.error_class, h.detail, a.is_refusal, a.asked_until is not null, d.reason, d.fingerprint,
       rdq._cause_of(t.handler, a, null)
     from rdq.task t
     join rdq.attempt a on a.task_id = t.id

@@ -2,6 +2,7 @@
 
 import json
 from functools import partial
+from itertools import pairwise
 from uuid import uuid4
 
 import psycopg
@@ -81,7 +82,7 @@ def test_any_stack_may_be_named_and_then_has_each_occurrence_replaced(db, way):
     """Other clients may name stacks that Python would send."""
     given = [each for each in awkward(way, 30) if len(each["stack"]) < 2000]
     short, whole = [], []
-    for first, other in zip(given, given[1:], strict=False):
+    for first, other in pairwise(given):
         own = {name: value for name, value in other.items() if name != "stack"}
         old, stack = first["message"], first["stack"]
         stack = stack.replace(old, own["message"]) if old else stack
