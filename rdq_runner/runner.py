@@ -21,13 +21,14 @@ rdq-registry   updates ``rdq.runners``             about every 5 seconds
 When one of the first four finds the database again after an outage, it wakes the first three.
 
 These run the handlers. They get attempts from rdq-claims and hand each outcome to `_finish`, which
-wakes rdq-reports:
+starts the next task that was claimed ahead, and wakes rdq-reports:
 
 =============  =================================================================================
 rdq-slot-N     a plain function each; started when all others are busy, and kept for later
 rdq-async      all async functions, on one event loop; under ``async with``, the caller's does
 rdq-callbacks  all callbacks, once there is an endpoint; starts unnamed threads to look up hosts
-rdq-timeouts   interrupts handlers after a timeout or a lost lease; watches the event loop
+rdq-timeouts   interrupts handlers after a timeout or a lost lease; watches the event loop; gives
+               back tasks that have waited for too long
 =============  =================================================================================
 
 These exist only when they are needed:
@@ -44,10 +45,11 @@ rdq-systemd      feeds the watchdog of systemd for ``rdq-runner run``; belongs t
 rdq-stop         runs `Runner.stop` while its caller waits for a second signal, or runs its loop
 ===============  ===============================================================================
 
-`Runner.stop` ends them in this order. First rdq-claims ends, and the handlers are asked to stop and
-have the grace period to do so. Then the threads that run handlers end, and what they did not finish
-is handed back. rdq-reports has 10 more seconds to deliver all outcomes while rdq-heartbeat keeps
-their leases, and rdq-after has what is left of that time. Then the rest ends.
+`Runner.stop` ends them in this order. First rdq-claims ends, and the tasks that were claimed ahead
+start or are given back. The handlers are asked to stop, and have the rest of the grace period to do
+so. Then the threads that run handlers end, and what they did not finish is handed back. rdq-reports
+has 10 more seconds to deliver all outcomes while rdq-heartbeat keeps their leases, and rdq-after
+has what is left of that time. Then the rest ends.
 
 If one of the first four threads fails, the runner cannot do its work: `Runner.run` then stops it
 and raises the error. After `Runner.start` that is up to the application, which finds the error in
@@ -91,6 +93,7 @@ from rdq_runner.text import storable
 from rdq_runner.text.logs import Rarely, on_node, say
 from rdq_runner.tuning import DEFAULTS, Tuning
 from rdq_runner.worker.after_hooks import AfterHooks
+from rdq_runner.worker.ahead import Ahead
 from rdq_runner.worker.claim_plan import ClaimPlan
 from rdq_runner.worker.claim_schedule import ClaimSchedule
 from rdq_runner.worker.claims import Claims
@@ -98,6 +101,7 @@ from rdq_runner.worker.heartbeat import Heartbeat
 from rdq_runner.worker.limits import Limits
 from rdq_runner.worker.listener import Listener
 from rdq_runner.worker.reports import Reports
+from rdq_runner.worker.starts import Starts
 
 # After the grace period, how long to try to report the remaining outcomes.
 REPORT_SECONDS: Final = 10.0
@@ -168,6 +172,8 @@ class Runner:
         their task is cancelled or reclaimed.
     :param max_unreported: stop claiming while this many outcomes could not be reported to the
         database.
+    :param claim_ahead: while handlers are quick, claim tasks before a slot is free for them. They
+        wait for at most a second. It is off if a handler or a queue has a limit of its own here.
     :param metrics_port: serve ``/metrics``, ``/healthz`` and ``/readyz`` on this port. 0 chooses a
         free port, None serves nothing.
     :param metrics_address: the address to serve them on.
@@ -198,6 +204,7 @@ class Runner:
         poll_interval: float = 5.0,
         grace: float = 30.0,
         max_unreported: int = 1000,
+        claim_ahead: bool = True,
         metrics_port: int | None = None,
         metrics_address: str = "127.0.0.1",
         registry: CollectorRegistry | None = None,
@@ -242,9 +249,12 @@ class Runner:
         self._policies = Policies()
         self._wake_reports = Wakeup()
         self._after = AfterHooks(after_hooks(handlers), self._hooks_progressed)
+        # A task that a limit of this runner holds back would keep all behind it waiting.
+        may_wait = claim_ahead and not plan.bounds and not handlers.limits()
+        self._ahead = ahead = Ahead(leases, concurrency, most=max_unreported if may_wait else 0)
         self._schedule = schedule = ClaimSchedule(
             concurrency,
-            free=lambda: concurrency - leases.running_count,
+            free=ahead.room,
             # Without the heartbeat, each long task would lose its lease and an attempt.
             is_backlog_full=lambda: (
                 leases.finished_count >= max_unreported
@@ -271,6 +281,17 @@ class Runner:
         )
         self._executors = (self._functions, self._callbacks)
         self._routes = routes = Routes(dict.fromkeys(handlers, self._functions))
+        limits = Limits(handlers.limits(), self._policies.queues)
+        self._starts = Starts(
+            routes,
+            limits,
+            leases,
+            self._functions.timers,
+            slots=concurrency,
+            longest_wait=tuning.longest_wait_seconds,
+            finish=self._finish,
+            gave_back=self._gave_back,
+        )
 
         # What others see of the runner.
         self._monitor = Monitor(
@@ -297,8 +318,10 @@ class Runner:
             plan,
             schedule,
             routes,
-            Limits(handlers.limits(), self._policies.queues),
+            limits,
             leases,
+            ahead,
+            self._starts,
             metrics,
             finish=self._finish,
             claimed=self._heartbeat.claimed,
@@ -315,7 +338,11 @@ class Runner:
             self._after,
         )
         self._listener = Listener(
-            database, plan.queues, due=schedule.announced, died=metrics.announced
+            database,
+            plan.queues,
+            due=schedule.announced,
+            died=metrics.announced,
+            paused=self._starts.paused,
         )
         for loop in (self._reports, self._heartbeat, self._claims):
             database.when_back(loop.wake)
@@ -397,9 +424,9 @@ class Runner:
     def stop(self, grace: float | None = None) -> None:
         """Stop the runner and return when it has stopped. Another call has no effect.
 
-        The runner claims no more tasks, asks its handlers to stop, and waits for them. Then it
-        reports all outcomes and hands back the tasks of handlers that are still running, which
-        costs these tasks no attempt.
+        The runner claims no more tasks. It starts those that it has claimed ahead, for at most a
+        second. Then it asks its handlers to stop, and waits for them. It reports all outcomes and
+        hands back the other tasks, which costs them no attempt.
 
         :param grace: how many seconds the handlers have; None means the runner's own setting.
         """
@@ -407,11 +434,18 @@ class Runner:
             if self._stopped.is_set():
                 return
             self._end(self._claims)
+            grace_until = time.monotonic() + (self._grace if grace is None else grace)
+            # That is soon, and saves them a release, which would send them to the end of the queue.
+            self._leases.wait_for(
+                lambda: self._hurried or not self._leases.waiting_count,
+                grace_until - time.monotonic(),
+            )
+            self._starts.close()
             for lease in self._leases.running():
                 lease.cancel()
             self._leases.wait_for(
                 lambda: self._hurried or (not self._leases.running() and self._after.is_empty),
-                self._grace if grace is None else grace,
+                grace_until - time.monotonic(),
             )
             self.interrupted = len(self._leases.running()) + self._functions.overdue
             for executor in self._executors:
@@ -497,9 +531,18 @@ class Runner:
             say(logging.WARNING, event, **lease.labels, reason=outcome.reason)
         if isinstance(outcome, Failure):
             self._log_failure(lease, outcome)
+        if not isinstance(outcome, Release):
+            self._ahead.ended(lease)
+        self._starts.freed()
         self._wake_reports()
         self._schedule.freed()
         return True
+
+    def _gave_back(self, were_overdue: bool) -> None:
+        if were_overdue:
+            self._ahead.misjudged()
+        self._wake_reports()
+        self._schedule.freed()
 
     def _hooks_progressed(self) -> None:
         self._schedule.reported()
@@ -511,6 +554,7 @@ class Runner:
         def abandon() -> None:
             if self._leases.abandon(lease):
                 say(logging.WARNING, "handler interrupted", **lease.labels, grace=self._grace)
+                self._starts.freed()
                 self._schedule.freed()
 
         self._functions.timers.after(self._grace, abandon)

@@ -40,6 +40,9 @@ class Tuning:
     """Claim again this soon after there was work, then after twice that time, and so on up to the
     poll interval."""
 
+    longest_wait_seconds: float = 1.0
+    """Give back a task that was claimed ahead, and has found no slot for this long."""
+
     listener_check_seconds: float = 15.0
     """Check this often that the connection on which nothing is heard still works."""
 

@@ -100,10 +100,12 @@ class Callbacks:
 
     def run(self, leases: Sequence[Lease]) -> None:
         """Start an attempt for each lease, without waiting for it."""
-        work = [
-            _Work(lease, self._endpoints[lease.claim.queue, lease.claim.handler])
-            for lease in leases
-        ]
+        work = []
+        for lease in leases:
+            if endpoint := self._endpoints.get((lease.claim.queue, lease.claim.handler)):
+                work.append(_Work(lease, endpoint))
+            else:
+                self._finish(lease, Release("the endpoint was dropped while the task waited"))
         self._loop.call_soon_threadsafe(self._begin, work)
 
     def stop(self) -> None:

@@ -124,6 +124,13 @@ log_format_option = option(
     help="Claim no tasks while this many outcomes wait to be stored in the database.",
 )
 @option(
+    "--claim-ahead/--no-claim-ahead",
+    "RDQ_CLAIM_AHEAD",
+    default=True,
+    show_default=True,
+    help="While handlers are quick, claim tasks up to a second before a slot is free for them.",
+)
+@option(
     "--allow-destination",
     "RDQ_ALLOW_DESTINATIONS",
     param="allow_destinations",

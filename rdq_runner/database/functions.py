@@ -110,6 +110,26 @@ SPARE: Final = f"""
     """
 """The expired leases that a call must not reclaim. Its arguments are the fields of a `Spare`."""
 
+# Python has no dates after the year 9999. A deadline beyond it is as good as none.
+CLAIM: Final = """
+    task_id, claim_token, queue, handler, handler_version, payload, content_type,
+    nullif(headers, '{}') as headers, attempt_no, attempt_count, redrive_count, created_at,
+    case when give_up_at < '10000-01-01 00:00Z' then give_up_at end as give_up_at,
+    date_part('epoch', lease_expires_at - claimed_at) as lease_seconds,
+    greatest(date_part('epoch', claimed_at - due_at), 0) as waited_seconds, lane,
+    r.idempotency_key, r.in_doubt is true as in_doubt
+    """
+"""The fields of a `Claim`, from the rows ``e`` of a claim and `REDELIVERY`."""
+
+REDELIVERY: Final = """
+    left join lateral (
+      select * from rdq.redelivery(e.task_id, e.claim_token)
+      where (e.attempt_no > 1 or e.redrive_count > 0) and e.handler <> all (%b::text[])
+      offset 0
+    ) r on true
+    """
+"""Adds what a callback needs to the rows ``e`` of a claim. Its argument is the other handlers."""
+
 PRIMARY: Final = """
     select case when not current_setting('transaction_read_only')::boolean
       then extract(epoch from pg_postmaster_start_time())::float8 end as started_at
@@ -199,26 +219,15 @@ class Functions:
         """
         ids, tokens = map(list, succeeded)
         reported = "rdq.unless_locked(%b::uuid[], %b::uuid[])" if succeeded[0] else "%b::uuid[]"
-        # Python has no dates after the year 9999. A deadline beyond it is as good as none.
         return self._rows(
             f"""
-            select task_id, claim_token, queue, handler, handler_version, payload, content_type,
-              nullif(headers, '{{}}') as headers, attempt_no, attempt_count, redrive_count,
-              created_at,
-              case when give_up_at < '10000-01-01 00:00Z' then give_up_at end as give_up_at,
-              date_part('epoch', lease_expires_at - claimed_at) as lease_seconds,
-              greatest(date_part('epoch', claimed_at - due_at), 0) as waited_seconds, lane,
-              r.idempotency_key, r.in_doubt is true as in_doubt
+            select {CLAIM}
             from rdq.exchange(
               task_ids => {reported}, claim_tokens => %b::uuid[], failures => null,
               queues => %b::text[], runner => %s, max_tasks => %s, lease => %s::interval,
               code_version => %s, not_after => to_timestamp(%s), spare => {SPARE}, max_bytes => %s
             ) e
-            left join lateral (
-              select * from rdq.redelivery(e.task_id, e.claim_token)
-              where (e.attempt_no > 1 or e.redrive_count > 0) and e.handler <> all (%b::text[])
-              offset 0
-            ) r on true
+            {REDELIVERY}
             """,
             [
                 *([ids, tokens] if succeeded[0] else [ids]),
@@ -233,6 +242,31 @@ class Functions:
                 max_bytes,
                 [*functions],
             ],
+            tuple_of(Claim),
+        )
+
+    def claim_ahead(
+        self,
+        queues: Sequence[str] | None,
+        runner: str,
+        max_tasks: int,
+        lease: timedelta | None,
+        code_version: str | None,
+        not_after: float,
+        functions: Sequence[str],
+        max_bytes: int,
+    ) -> list[Claim]:
+        """Claim up to `max_tasks` tasks that may wait for a slot, with arguments as in `claim`."""
+        return self._rows(
+            f"""
+            select {CLAIM}
+            from rdq.claim_ahead(
+              queues => %b::text[], runner => %s, max_tasks => %s, lease => %s::interval,
+              code_version => %s, not_after => to_timestamp(%s), max_bytes => %s
+            ) e
+            {REDELIVERY}
+            """,
+            [queues, runner, max_tasks, lease, code_version, not_after, max_bytes, [*functions]],
             tuple_of(Claim),
         )
 
@@ -470,7 +504,8 @@ class Functions:
         self._connection.execute("select pg_notify('rdq_probe', %s)", [token])
 
     def listen(self) -> None:
-        """Subscribe to the notifications of circuit breakers, dead letters and due tasks."""
+        """Subscribe to the notifications of pauses, breakers, dead letters and due tasks."""
+        self._connection.execute("listen rdq_pause")
         self._connection.execute("listen rdq_lane")
         self._connection.execute("listen rdq_dead")
         self._connection.execute("listen rdq_due")

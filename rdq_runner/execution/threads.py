@@ -90,10 +90,12 @@ class HandlerThreads:
             finish = call()
             # Before the outcome is known, because whoever waits for it may call `stop` at once.
             self._between_handlers.add(thread)
-            finish()
+            # Also idle before that: it starts the next waiting task, which needs no new thread.
             with self._lock:
-                if self._stopped or self._idle >= self._most_idle:
-                    break
-                self._idle += 1
+                stays = not self._stopped and self._idle < self._most_idle
+                self._idle += stays
+            finish()
+            if not stays:
+                break
         clean_up_thread()
         self._between_handlers.discard(thread)

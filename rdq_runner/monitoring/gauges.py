@@ -70,10 +70,10 @@ class RunnerGauges(Collector):
         )
         in_flight = GaugeMetricFamily(
             "rdq_in_flight",
-            "Tasks that this runner is running; absent if there are none.",
+            "Tasks that this runner is running or has claimed ahead; absent if there are none.",
             labels=["queue", "handler"],
         )
-        claims = [lease.claim for lease in self.leases.running()]
+        claims = [lease.claim for lease in self.leases.in_flight()]
         running = Counter((c.queue, self.label(c.queue, c.handler)) for c in claims)
         for pair, count in running.items():
             in_flight.add_metric(pair, count)

@@ -60,7 +60,7 @@ class Registry(Loop):
             entry.code_version,
             entry.queues,
             entry.concurrency,
-            in_flight=len(self._leases.running()),
+            in_flight=len(self._leases.in_flight()),
             unreported=len(self._leases.finished()),
         )
         self._seen, self._refused = True, False

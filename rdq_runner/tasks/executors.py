@@ -18,7 +18,10 @@ class Executor(Protocol):
         """Prepare to run attempts. Called once, before the first claim."""
 
     def run(self, leases: Sequence[Lease]) -> None:
-        """Start attempts and return at once. There is a free slot for each."""
+        """Start attempts and return at once. There is a free slot for each.
+
+        Any thread may call it, but only one at a time.
+        """
 
     def stop(self) -> None:
         """Stop what still runs after the grace period; return soon. Called once.

@@ -1,18 +1,19 @@
 """The leases that this process holds.
 
-A lease is in one of three sets: its handler is running; the lease is gone, and the runner has
-abandoned a handler that has yet to end; or the handler has finished and the outcome is still to be
-reported. As in the database, the place of a lease is its state, and no counter or list repeats it.
-Free slots, the backlog of reports, the leases to renew and what a shutdown hands back are all read
-from here.
+A lease is in one of four sets: it was claimed ahead, and waits for a slot; its handler is running;
+the lease is gone, and the runner has abandoned a handler that has yet to end; or the handler has
+finished and the outcome is still to be reported. As in the database, the place of a lease is its
+state, and no counter or list repeats it. Free slots, the backlog of reports, the leases to renew
+and what a shutdown hands back are all read from here.
 
 A timeout gives an attempt its outcome while the handler runs on. Until that handler ends, its lease
-is also in a fourth set, and is renewed, because that keeps its dedupe key and its place in a lane.
+is also in a fifth set, and is renewed, because that keeps its dedupe key and its place in a lane.
 """
 
 import threading
 import time
-from collections.abc import Callable, Iterable
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import groupby, islice
 from operator import attrgetter
@@ -39,7 +40,10 @@ class Lease:
     task: Task
     key: int
     """The task's id as a number. Hashing a UUID takes a call in Python."""
-    claimed_at: float
+    asked_at: float
+    """When its claim was sent."""
+    began_at: float
+    """When it got a slot. Until then, when its claim was answered."""
     renewed_at: float
     renew_at: float
     """When the next renewal is due."""
@@ -55,6 +59,8 @@ class Lease:
     """The lease is gone, and the handler has not ended within the grace period."""
     interrupt: Callable[[], object] | None = None
     """Stops the handler, as far as that can be done, and does not block. Set while it runs."""
+    run: Callable[[Sequence["Lease"]], None] | None = None
+    """Starts it, if it was claimed ahead."""
     _labels: dict[str, object] | None = None
 
     @property
@@ -65,7 +71,7 @@ class Lease:
     @property
     def seconds(self) -> float:
         """How long the handler has run; 0 until it has ended."""
-        return self.ended_at - self.claimed_at if self.ended_at else 0.0
+        return self.ended_at - self.began_at if self.ended_at else 0.0
 
     @property
     def labels(self) -> dict[str, object]:
@@ -105,6 +111,7 @@ class Leases:
     """All leases of this process; safe for threads. No change takes longer with more leases."""
 
     def __init__(self) -> None:
+        self._waiting: deque[Lease] = deque()
         # Dictionaries serve as ordered sets; their values mean nothing.
         self._running: dict[Lease, None] = {}
         self._abandoned: dict[Lease, None] = {}
@@ -114,24 +121,61 @@ class Leases:
         """By `Lease.key`. A task can have two leases here: see `take`."""
         self._lock = threading.RLock()
         self._changed = threading.Condition(self._lock)
-        self._waiting = 0
+        self._watchers = 0
         self._failed_in_a_row = 0
         self._ended_at = 0.0
 
     def take(self, claims: Iterable[Claim], asked_at: float) -> list[Lease]:
-        """Add claimed tasks.
+        """Add claimed tasks that have a slot.
 
         :param asked_at: when the claim was sent; the leases count from there.
         """
-        now = time.monotonic()
-        leases = [_lease(claim, asked_at, now) for claim in claims]
+        leases = leases_of(claims, asked_at)
         with self._lock:
+            self._make_latest(leases)
+            self._running.update(dict.fromkeys(leases))
+        return leases
+
+    def take_ahead(self, leases: Sequence[Lease]) -> None:
+        """Add claimed tasks that wait for a slot."""
+        with self._lock:
+            self._make_latest(leases)
+            self._waiting.extend(leases)
+
+    def _make_latest(self, leases: Iterable[Lease]) -> None:
+        for lease in leases:
+            # This runner may claim a task whose earlier lease has expired without its notice.
+            if earlier := self._latest.get(lease.key):
+                earlier.cancel()
+            self._latest[lease.key] = lease
+
+    def fill(self, slots: int, may_start: Callable[[Lease, float], bool]) -> list[Lease]:
+        """Give the free ones of so many slots to waiting tasks, and return these.
+
+        :param may_start: is asked for each task, with the time. The first that may not ends this.
+        """
+        starting = []
+        with self._lock:
+            now, waiting, running = time.monotonic(), self._waiting, self._running
+            while waiting and len(running) < slots and may_start(waiting[0], now):
+                lease = waiting.popleft()
+                lease.began_at = now
+                running[lease] = None
+                starting.append(lease)
+            self._notify()
+        return starting
+
+    def give_back(self, may_start: Callable[[Lease, float], bool], release: Release) -> list[Lease]:
+        """End the waiting tasks that may not start with a release, and return them."""
+        with self._lock:
+            now = time.monotonic()
+            leases = [lease for lease in self._waiting if not may_start(lease, now)]
             for lease in leases:
-                # This runner may claim a task whose earlier lease has expired without its notice.
-                if earlier := self._latest.get(lease.key):
-                    earlier.cancel()
-                self._latest[lease.key] = lease
-                self._running[lease] = None
+                lease.outcome, lease.began_at, lease.ended_at = release, now, now
+                self._finished[lease] = None
+            if leases:
+                self._waiting = deque(lease for lease in self._waiting if lease.outcome is None)
+                self._notify()
         return leases
 
     def is_latest(self, lease: Lease) -> bool:
@@ -190,6 +234,11 @@ class Leases:
             self._finished[lease] = self._finished.pop(lease)
 
     @property
+    def waiting_count(self) -> int:
+        """The number of leases that wait for a slot."""
+        return len(self._waiting)
+
+    @property
     def running_count(self) -> int:
         """The number of leases whose handler is running."""
         return len(self._running)
@@ -213,6 +262,16 @@ class Leases:
             and time.monotonic() < self._ended_at + 1
         )
 
+    def waiting(self) -> list[Lease]:
+        """Return the leases that wait for a slot."""
+        with self._lock:
+            return list(self._waiting)
+
+    def in_flight(self) -> list[Lease]:
+        """Return the leases whose handler is running, or that wait for a slot."""
+        with self._lock:
+            return [*self._running, *self._waiting]
+
     def running(self) -> list[Lease]:
         """Return the leases whose handler is running."""
         with self._lock:
@@ -231,12 +290,12 @@ class Leases:
     def held(self) -> list[Lease]:
         """Return the leases whose outcome the database does not have yet."""
         with self._lock:
-            return [*self.unfinished(), *self._finished]
+            return [*self._waiting, *self.unfinished(), *self._finished]
 
     def to_renew(self) -> list[Lease]:
         """Return the held leases, and those whose handler runs on after a reported timeout."""
         with self._lock:
-            return [*self.unfinished(), *(self._finished | self._timed_out)]
+            return [*self._waiting, *self.unfinished(), *(self._finished | self._timed_out)]
 
     def wait_for(self, condition: Callable[[], bool], seconds: float) -> bool:
         """Wait until the condition holds, at most for `seconds`; return whether it does.
@@ -244,11 +303,11 @@ class Leases:
         It is checked whenever a lease has changed, and after `look_again`.
         """
         with self._changed:
-            self._waiting += 1
+            self._watchers += 1
             try:
                 return self._changed.wait_for(condition, seconds)
             finally:
-                self._waiting -= 1
+                self._watchers -= 1
 
     def look_again(self) -> None:
         """Make `wait_for` check its condition now."""
@@ -256,11 +315,17 @@ class Leases:
             self._notify()
 
     def _notify(self) -> None:
-        if self._waiting:
+        if self._watchers:
             self._changed.notify_all()
 
 
-def _lease(claim: Claim, asked_at: float, now: float) -> Lease:
-    lease = Lease(claim, Task.of(claim), claim.task_id.int, now, asked_at, asked_at)
-    lease.plan_renewal(asked_at)
-    return lease
+def leases_of(claims: Iterable[Claim], asked_at: float) -> list[Lease]:
+    """Return the leases of a claim that was sent at `asked_at`, and has just been answered."""
+    now = time.monotonic()
+    leases = [
+        Lease(claim, Task.of(claim), claim.task_id.int, asked_at, now, asked_at, asked_at)
+        for claim in claims
+    ]
+    for lease in leases:
+        lease.plan_renewal(asked_at)
+    return leases

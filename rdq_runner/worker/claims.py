@@ -1,4 +1,4 @@
-"""Claims due tasks, but never more than there are free slots, so that no claimed task waits."""
+"""Claims due tasks for the free slots, and ahead of them while handlers are quick."""
 
 import logging
 import math
@@ -20,14 +20,16 @@ from rdq_runner.database.watchdog import UNTIL_CANCEL
 from rdq_runner.monitoring.counters import Metrics
 from rdq_runner.monitoring.upkeep import Upkeep
 from rdq_runner.tasks.deploys import for_another_runner
-from rdq_runner.tasks.executors import Executor, Finish, Routes
-from rdq_runner.tasks.leases import Lease, Leases, ids_and_tokens
+from rdq_runner.tasks.executors import Finish, Routes
+from rdq_runner.tasks.leases import Lease, Leases, ids_and_tokens, leases_of
 from rdq_runner.tasks.outcomes import Release
-from rdq_runner.text.logs import Rarely, say, say_each
+from rdq_runner.text.logs import Rarely, say
+from rdq_runner.worker.ahead import Ahead
 from rdq_runner.worker.claim_plan import ClaimPlan
 from rdq_runner.worker.claim_schedule import ClaimSchedule
 from rdq_runner.worker.limits import Limits
 from rdq_runner.worker.served_queues import ServedQueues, may_refuse_a_queue
+from rdq_runner.worker.starts import Starts
 
 # When to tick again after a call that has failed.
 FAILED_TICK_SECONDS: Final = 5.0
@@ -81,6 +83,8 @@ class Claims(Loop):
         routes: Routes,
         limits: Limits,
         leases: Leases,
+        ahead: Ahead,
+        starts: Starts,
         metrics: Metrics,
         *,
         finish: Finish,
@@ -96,6 +100,8 @@ class Claims(Loop):
         self._routes = routes
         self._limits = limits
         self._leases = leases
+        self._ahead = ahead
+        self._starts = starts
         self._metrics = metrics
         self._finish = finish
         self._claimed = claimed
@@ -244,7 +250,13 @@ class Claims(Loop):
         plan = self._plan
         began_at = time.monotonic()
         announced = self._schedule.begin()
-        free = plan.concurrency - self._leases.running_count
+        if self._claim_ahead(rdq):
+            self._schedule.end(more_is_due=True, seconds=time.monotonic() - began_at)
+            self._exhausted = []
+            self._look_again = min(self._tuning.look_again_seconds, plan.poll_seconds)
+            self._schedule.plan(self._look_again)
+            return
+        free = self._ahead.free_slots()
         claimed, more_is_due, in_lanes = 0, False, successes is not None
         exhausted: list[Sequence[str] | None] = []
         for queues, room in plan.rooms(self.queues.names, self._leases.running()):
@@ -257,6 +269,8 @@ class Claims(Loop):
                     exhausted.append(part)
                 else:
                     more_is_due = True
+        if in_lanes:
+            self._ahead.met_lane()
         self._schedule.end(
             more_is_due=more_is_due,
             seconds=time.monotonic() - began_at,
@@ -274,6 +288,39 @@ class Claims(Loop):
         self._look_again = min(again, plan.poll_seconds)
         self._schedule.plan(self._look_again)
 
+    def _claim_ahead(self, rdq: Functions) -> bool:
+        """Claim tasks that may wait, if that pays; return whether it got all it asked for."""
+        plan, queues = self._plan, self.queues.names
+        most = self._ahead.plan(more_is_due=self._schedule.more_is_due and queues != [])
+        if not most:
+            return False
+        asked_at = time.monotonic()
+        claims = rdq.claim_ahead(
+            queues,
+            plan.runner,
+            most,
+            plan.lease,
+            plan.code_version,
+            self._not_after(asked_at),
+            self._routes.only_functions,
+            self._ahead.free_bytes(),
+        )
+        self._ahead.claimed(most, len(claims))
+        if leases := leases_of(claims, asked_at):
+            # Routed before any refresh, like the tasks that start at once.
+            if unknown := self._starts.route(leases):
+                self._refresh_for_unknown(rdq)
+                for lease in self._starts.route(unknown):
+                    lease.run = self._hand_back_unknown
+            self._starts.hold(leases)
+            self._claimed(leases)
+            self._metrics.claimed(leases)
+        return len(claims) == most
+
+    def _not_after(self, asked_at: float) -> float:
+        """Return until when a claim that is sent now is waited for, by the database's clock."""
+        return self._clock_ahead + asked_at + self.session.patience * UNTIL_CANCEL
+
     def _plan_next(self, rdq: Functions) -> None:
         """Plan a claim for the next due task of the queues that the last claim has emptied."""
         self._schedule.next_due_in(min(map(rdq.seconds_until_due, self._exhausted)))
@@ -285,7 +332,6 @@ class Claims(Loop):
         """Claim and start up to `most` due tasks, and return them."""
         plan = self._plan
         asked_at = time.monotonic()
-        not_after = self._clock_ahead + asked_at + self.session.patience * UNTIL_CANCEL
         reported = successes.unsettled if successes and not successes.are_sent else ()
         claims = rdq.claim(
             queues,
@@ -293,7 +339,7 @@ class Claims(Loop):
             most,
             plan.lease,
             plan.code_version,
-            not_after,
+            self._not_after(asked_at),
             self._recovery.spare(self._clock_ahead),
             self._routes.only_functions,
             None,  # max_bytes
@@ -307,8 +353,7 @@ class Claims(Loop):
             # Routed before any refresh: a function's claim lacks what a callback would need.
             if unknown := self._start(leases):
                 self._refresh_for_unknown(rdq)
-                for lease in self._start(unknown):
-                    self._hand_back_unknown(lease)
+                self._hand_back_unknown(self._start(unknown))
             self._claimed(leases)
             self._metrics.claimed(leases)
         return claims
@@ -321,30 +366,19 @@ class Claims(Loop):
                 self._refresh(rdq)
 
     def _start(self, leases: Iterable[Lease]) -> list[Lease]:
-        """Start or hand back tasks, and return those whose handler is unknown."""
-        by_executor: dict[Executor, list[Lease]] = {}
-        unknown = []
+        """Start or hand back tasks that have a slot, and return those whose handler is unknown."""
+        if not self.stopping.is_set():
+            return self._starts.start(leases)
+        for lease in leases:
+            self._finish(lease, Release("shutdown"))
+        return []
+
+    def _hand_back_unknown(self, leases: Iterable[Lease]) -> None:
         for lease in leases:
             name = lease.claim.handler
-            if self.stopping.is_set():
-                self._finish(lease, Release("shutdown"))
-            elif not (executor := self._routes.find(lease.claim.queue, name)):
-                unknown.append(lease)
-            elif self._limits.admit(lease, self._leases.running):
-                by_executor.setdefault(executor, []).append(lease)
-            else:
-                # This happens only when a limited handler is met in a queue for the first time.
-                self._finish(lease, Release(f"no room for more of handler {name!r} in this runner"))
-        for executor, its_leases in by_executor.items():
-            say_each(logging.INFO, "attempt begins", (lease.labels for lease in its_leases))
-            executor.run(its_leases)
-        return unknown
-
-    def _hand_back_unknown(self, lease: Lease) -> None:
-        name = lease.claim.handler
-        if self._unroutable.allows(name):
-            say(logging.WARNING, "no such handler in this runner", **lease.labels)
-        self._finish(lease, for_another_runner(f"no handler {name!r} in this runner"))
+            if self._unroutable.allows(name):
+                say(logging.WARNING, "no such handler in this runner", **lease.labels)
+            self._finish(lease, for_another_runner(f"no handler {name!r} in this runner"))
 
 
 def _is_permanent(error: psycopg.Error) -> bool:

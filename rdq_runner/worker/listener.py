@@ -1,4 +1,4 @@
-"""Listens for PostgreSQL's notifications that a task is due or has died, and those of breakers.
+"""Listens for PostgreSQL's notifications of due tasks, dead letters, pauses and breakers.
 
 Some poolers lend a server session for one transaction only, as PgBouncer does in transaction mode.
 They may accept LISTEN, but no notification ever arrives. A probe detects this. The runner then logs
@@ -38,6 +38,7 @@ class Listener(Loop):
     :param died: called for each dead letter that a session of this runner has caused, with the
         payload of the notification and the purpose of the session. This session does the listening
         because it reads all the time. One that does not would fill the server's notification queue.
+    :param paused: called with the name of one of the runner's queues that was paused.
     """
 
     def __init__(
@@ -46,12 +47,14 @@ class Listener(Loop):
         queues: Sequence[str] | None,
         due: Callable[[], None],
         died: Callable[[str, str], None],
+        paused: Callable[[str], None],
     ) -> None:
         super().__init__(Session(database, "listener", self._opened))
         self._database = database
         self._queues = queues
         self._due = due
         self._died = died
+        self._paused = paused
         self._deaf = False
         self._warned = False
         self._check_at = 0.0
@@ -72,7 +75,11 @@ class Listener(Loop):
                     self._died(notice.payload, session)
             elif notice.channel == "rdq_lane":
                 self._breaker_switched(notice.payload)
-            elif self._works_on(notice.payload):
+            elif not self._works_on(notice.payload):
+                pass
+            elif notice.channel == "rdq_pause":
+                self._paused(notice.payload)
+            else:
                 self._due()
         return 0
 

@@ -34,6 +34,7 @@ from rdq_runner.worker.after_hooks import AfterHooks
 from rdq_runner.worker.claim_schedule import ClaimSchedule
 from rdq_runner.worker.claims import Claims, Successes
 from rdq_runner.worker.heartbeat import Heartbeat
+from rdq_runner.worker.starts import NOT_STARTED
 
 # So many outcomes are reported at once, without waiting for more. A backlog makes larger batches.
 BATCH: Final = 100
@@ -206,6 +207,8 @@ class Reports(Loop):
             settled.append((lease, fields))
         self._settle(settled)
         self._schedule.due_in(release.delay)
+        if release is NOT_STARTED:  # this runner has no slot for them
+            rdq.wake_workers(list({lease.claim.queue for lease in leases}))
 
     def _exchange(self, leases: list[Lease]) -> list[Lease]:
         """Report successes in lanes together with a claim; return what is left to report."""

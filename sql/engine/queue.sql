@@ -57,6 +57,9 @@ begin
   update rdq.queue q
   set paused_at = after.paused_at, pause_reason = after.pause_reason
   where q.queue = _set_pause.queue collate "C";
+  if pause and after.notify then
+    perform rdq._notify('rdq_pause', queue);
+  end if;
   perform rdq._audit(case when pause then 'pause_queue' else 'resume_queue' end, queue => queue, reason => reason,
     before => jsonb_build_object('paused_at', before.paused_at, 'pause_reason', before.pause_reason),
     after => jsonb_build_object('paused_at', after.paused_at, 'pause_reason', after.pause_reason));
@@ -66,7 +69,8 @@ end
 $$;
 
 comment on function rdq._set_pause(text, boolean, text) is
-'Pauses or resumes a queue. Writes a row of the audit if that changes anything.';
+'Pauses or resumes a queue. If that changes anything, it writes a row of the audit, and tells workers that have claimed ahead
+of a pause.';
 
 create or replace function rdq._queue(queue text) returns rdq.queue
 language plpgsql stable

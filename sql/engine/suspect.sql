@@ -39,7 +39,10 @@ begin
     where q.vanish_limit > 1 and b.attempts_left > 0 and (h.vanished + 2 >= q.vanish_limit or b.attempts_left = 1)
   ),
   crash as materialized (
-    select s.runner, c.tasks, c.repeaters
+    -- No more tasks ran together than the worker has slots; the others were claimed ahead, or not reported yet. One of them
+    -- still counts, because nobody knows which one ran.
+    select s.runner, c.repeaters,
+      least(c.tasks, (select greatest(r.concurrency, 2) from rdq.runner r where r.runner = s.runner and r.concurrency > 0)) as tasks
     from (select s.runner, min(s.claimed_at) as began_at, max(s.expires_at) as ended_at from suspect s group by s.runner) s
     cross join lateral rdq._company(s.runner, s.began_at, s.ended_at, leases) c
   )

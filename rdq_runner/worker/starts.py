@@ -1,0 +1,176 @@
+"""Hands claimed tasks to their executors. Those that were claimed ahead wait for a slot here.
+
+The thread that frees a slot starts the next task, which saves waking another. One thread at a time
+does so, and it also serves those that come meanwhile. So no executor is called twice at once, even
+if it ends an attempt right away.
+
+A waiting task is given back instead if it has waited for a second, if its lease has ended, if its
+queue was paused, or if the runner stops.
+"""
+
+import asyncio
+import logging
+import threading
+import time
+from collections.abc import Callable, Iterable, Sequence
+from itertools import groupby
+from operator import attrgetter
+from typing import Final
+
+from rdq_runner.database.timers import Timers
+from rdq_runner.tasks.executors import Executor, Finish, Routes
+from rdq_runner.tasks.leases import Lease, Leases
+from rdq_runner.tasks.outcomes import Release
+from rdq_runner.text.logs import on_node, say, say_each
+from rdq_runner.worker.limits import Limits
+
+NOT_STARTED: Final = Release("it was claimed ahead, and has not started")
+# A pause is remembered for longer than a claim that was sent before it may take.
+PAUSE_SECONDS: Final = 120.0
+_RUN: Final = attrgetter("run")
+
+
+class Starts:
+    """Starts attempts. All methods are for any thread.
+
+    :param slots: how many handlers the runner runs at once.
+    :param longest_wait: the seconds for which a task may wait.
+    :param finish: takes the outcome of a task that is handed back without an attempt.
+    :param gave_back: called after waiting tasks were given back, with whether they had waited for
+        too long.
+    """
+
+    def __init__(
+        self,
+        routes: Routes,
+        limits: Limits,
+        leases: Leases,
+        timers: Timers,
+        *,
+        slots: int,
+        longest_wait: float,
+        finish: Finish,
+        gave_back: Callable[[bool], None],
+    ) -> None:
+        self._routes = routes
+        self._limits = limits
+        self._leases = leases
+        self._timers = timers
+        self._slots = slots
+        self._longest_wait = longest_wait
+        self._finish = finish
+        self._gave_back = gave_back
+        self._starting = threading.Lock()
+        self._planned: set[asyncio.AbstractEventLoop] = set()
+        """The event loops that will start waiting tasks after their current round."""
+        self._paused_at: dict[str, float] = {}
+        self._is_closed = False
+        self._run: Callable[..., None] = _run
+
+    def start(self, leases: Iterable[Lease]) -> list[Lease]:
+        """Start or hand back tasks that have a slot, and return those whose handler is unknown."""
+        by_executor: dict[Executor, list[Lease]] = {}
+        unknown = []
+        for lease in leases:
+            name = lease.claim.handler
+            if not (executor := self._routes.find(lease.claim.queue, name)):
+                unknown.append(lease)
+            elif self._limits.admit(lease, self._leases.running):
+                by_executor.setdefault(executor, []).append(lease)
+            else:
+                # This happens only when a limited handler is met in a queue for the first time.
+                self._finish(lease, Release(f"no room for more of handler {name!r} in this runner"))
+        with self._starting:
+            for executor, its_leases in by_executor.items():
+                _run(executor.run, its_leases)
+        self._start_waiting()
+        return unknown
+
+    def route(self, leases: Iterable[Lease]) -> list[Lease]:
+        """Choose the executors of tasks that will wait; return those whose handler is unknown."""
+        unknown = []
+        for lease in leases:
+            if executor := self._routes.find(lease.claim.queue, lease.claim.handler):
+                lease.run = executor.run
+            else:
+                unknown.append(lease)
+        return unknown
+
+    def hold(self, leases: Sequence[Lease]) -> None:
+        """Let tasks wait for a slot. Each has its `Lease.run`."""
+        self._run = on_node(_run)  # whichever thread starts them, the log names this one's node
+        self._leases.take_ahead(leases)
+        self._timers.after(self._longest_wait, self._give_back)
+        if self._is_closed or self._paused_at:
+            self._give_back()
+        self._start_waiting()
+
+    def freed(self) -> None:
+        """Start waiting tasks, because a slot has become free."""
+        if not self._leases.waiting_count:
+            return
+        try:
+            loop = asyncio.get_running_loop()
+        except RuntimeError:
+            self._start_waiting()
+            return
+        # Many attempts end in one round of an event loop. It is cheaper to replace them together.
+        if loop not in self._planned:
+            self._planned.add(loop)
+            loop.call_soon(self._after_round, loop)
+
+    def paused(self, queue: str) -> None:
+        """Give back the waiting tasks of a queue, also those of a claim that is on its way."""
+        now = time.monotonic()
+        recent = {name: at for name, at in self._paused_at.items() if at > now - PAUSE_SECONDS}
+        self._paused_at = recent | {queue: now}
+        self._give_back()
+
+    def close(self) -> None:
+        """Give back what waits. No waiting task starts after this has returned."""
+        with self._starting:
+            self._is_closed = True
+        self._give_back()
+
+    def _after_round(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._planned.discard(loop)
+        self._start_waiting()
+
+    def _start_waiting(self) -> None:
+        leases = self._leases
+        # It looks again after each release, for the threads that have found the lock held.
+        while (
+            leases.waiting_count
+            and leases.running_count < self._slots
+            and self._starting.acquire(blocking=False)
+        ):
+            try:
+                starting = leases.fill(self._slots, self._may_start)
+                for run, group in groupby(starting, _RUN):
+                    self._run(run, [*group])
+            finally:
+                self._starting.release()
+            if not starting:
+                self._give_back()
+
+    def _may_start(self, lease: Lease, now: float) -> bool:
+        return (
+            now < lease.began_at + self._longest_wait
+            and now < lease.expires_at
+            and lease.asked_at > self._paused_at.get(lease.claim.queue, 0.0)
+            and not lease.task.cancellation.is_set()
+            and not self._is_closed
+        )
+
+    def _give_back(self) -> None:
+        """Give back the waiting tasks that may not start any more."""
+        overdue_at = time.monotonic() - self._longest_wait
+        is_overdue = any(lease.began_at <= overdue_at for lease in self._leases.waiting())
+        if leases := self._leases.give_back(self._may_start, NOT_STARTED):
+            say(logging.INFO, "waiting tasks given back", count=len(leases))
+            self._gave_back(is_overdue)
+
+
+def _run(run: Callable[[Sequence[Lease]], None], leases: Sequence[Lease]) -> None:
+    say_each(logging.INFO, "attempt begins", (lease.labels for lease in leases))
+    run(leases)

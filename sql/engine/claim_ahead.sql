@@ -1,0 +1,199 @@
+-- Claim ahead: a worker whose handlers are quick takes tasks before it has a slot for them, so that no slot waits for a round trip.
+--
+-- Such a task has an ordinary lease, and nobody knows whether it has started. If its worker dies, it has vanished like any other.
+-- So only a task may wait for which that means no more than a delay: _queue_lets_wait() and _task_may_wait() decide.
+--
+-- No task is overtaken for that. The claim stops at the first task that may not wait, and takes nothing while rdq.claim has other
+-- work: a lane to serve, a lease to take back, or a worker to slow. The worker then runs out of tasks, and calls rdq.claim.
+
+create or replace function rdq.claim_ahead(
+  queues text[],
+  runner text,
+  max_tasks integer,
+  lease interval default null,
+  code_version text default null,
+  not_after timestamptz default null,
+  max_bytes integer default null
+) returns table (
+  task_id uuid,
+  claim_token uuid,
+  queue text,
+  handler text,
+  handler_version text,
+  payload bytea,
+  content_type text,
+  headers jsonb,
+  attempt_no integer,
+  attempt_count integer,
+  redrive_count integer,
+  claimed_at timestamptz,
+  lease_expires_at timestamptz,
+  give_up_at timestamptz,
+  created_at timestamptz,
+  due_at timestamptz,
+  lane text
+)
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  chosen constant text[] collate "C" := rdq._check_claim(queues, runner, max_tasks, lease, code_version, not_after, max_bytes);
+  moment constant timestamptz := clock_timestamp();
+  ready text[] collate "C";
+  needs_claim boolean;
+  portion integer;
+begin
+  -- 1. Find the queues in which tasks are due, and see whether any queue needs rdq.claim.
+  select
+    array_agg(w.queue) filter (where h.has_due),
+    bool_or(h.has_expired or h.has_turn or h.has_due and (h.is_slowed or not rdq._queue_lets_wait(w.settings)))
+  into ready, needs_claim
+  from rdq._low_water_marks(chosen) w
+  cross join lateral (
+    select
+      w.paused_at is null and (
+        select true
+        from rdq.due d
+        where d.queue = w.queue and d.lane_id is null and d.due_at between w.due_from and moment
+        order by d.due_at
+        limit 1
+      ) as has_due,
+      w.paused_at is null and (
+        select true from rdq.turn t where t.queue = w.queue and t.at between w.turns_from and moment order by t.at limit 1
+      ) as has_turn,
+      (
+        select true from rdq.lease l where l.queue = w.queue and l.expires_at between w.expires_from and moment order by l.expires_at limit 1
+      ) as has_expired,
+      (select s.pause from rdq._streak(w.queue, claim_ahead.runner, moment) s) is not null as is_slowed
+    offset 0
+  ) h;
+  if ready is null or needs_claim then
+    return;
+  end if;
+  portion := (max_tasks + cardinality(ready) - 1) / cardinality(ready);
+
+  return query
+  -- 2. Lock an even portion of each queue's tickets, by due_by_time from the low water on.
+  with locked as materialized (
+    select d.*, w.queue, (w.settings).lease, (w.settings).max_attempts
+    from (select w.* from rdq._low_water_marks(ready) w order by random()) w
+    cross join lateral (
+      select d.*, row_number() over () as place
+      from (
+        select due.ctid as ticket, due.task_id, due.due_at, due.life, due.give_up_at, due.has_history
+        from rdq.due
+        where due.queue = w.queue and due.lane_id is null and due.due_at between w.due_from and moment
+        order by due.due_at
+        limit portion
+        for update skip locked
+      ) d
+    ) d
+    limit max_tasks
+  ),
+  judged as (
+    select
+      d.ticket, d.place, d.task_id, d.queue, d.due_at, d.lease, t.handler, t.handler_version, t.payload, t.content_type, t.headers,
+      t.created_at, h.next_no, h.runs,
+      octet_length(t.payload) + coalesce(octet_length(t.headers::text), 0) as bytes,
+      rdq._task_may_wait(
+        has_deadline => d.give_up_at is not null,
+        has_key => t.dedupe_key is not null,
+        is_redriven => d.life > 0 or d.has_history and (select true from rdq.redriven r where r.task_id = d.task_id limit 1) is not null,
+        attempts_left => coalesce(t.max_attempts, d.max_attempts) - h.runs,
+        releases => h.releases,
+        vanished => h.vanished
+      ) is true as may_wait
+    from locked d
+    left join lateral (
+      select t.handler, t.handler_version, t.payload, t.content_type, t.headers, t.max_attempts, t.created_at, t.dedupe_key
+      from rdq.task t
+      where t.id = d.task_id
+      limit 1
+    ) t on true
+    cross join lateral (select h.next_no, h.runs, h.releases, h.vanished from rdq._tally(d.task_id, d.life, d.has_history) h offset 0) h
+    offset 0
+  ),
+  -- 3. Go through the queues in turn, up to the first task that may not wait or does not fit. One that was deleted by hand has no size.
+  fitting as materialized (
+    select j.*, gen_random_uuid() as claim_token, moment + coalesce(claim_ahead.lease, j.lease) as expires_at
+    from (
+      select j.*, bool_and(j.may_wait and j.bytes is not null) over so_far as all_may_wait, sum(j.bytes) over so_far as all_bytes
+      from judged j
+      window so_far as (order by j.place, j.may_wait rows unbounded preceding)
+    ) j
+    where j.all_may_wait and (j.all_bytes > max_bytes) is not true
+  ),
+  -- 4. Replace their tickets by leases. The other tickets stay as they are.
+  taken as (
+    delete from rdq.due d where d.ctid = any (array(select f.ticket from fitting f))
+  ),
+  written as (
+    insert into rdq.lease (task_id, claim_token, queue, life, runner, code_version, claimed_at, expires_at, attempt_no, has_key)
+    select f.task_id, f.claim_token, f.queue, 0, claim_ahead.runner, claim_ahead.code_version, moment, f.expires_at, f.next_no, false
+    from fitting f
+  )
+  select
+    f.task_id, f.claim_token, f.queue, f.handler, f.handler_version, f.payload, rdq._content_type(f.content_type),
+    coalesce(f.headers, '{}'), f.next_no, f.runs::integer + 1, 0, moment, f.expires_at, null::timestamptz, f.created_at, f.due_at,
+    null::text
+  from fitting f;
+end
+$$;
+
+comment on function rdq.claim_ahead(text[], text, integer, interval, text, timestamptz, integer) is
+'Claims tasks that may wait in a worker for a moment before they start. The arguments and the result are those of
+`rdq.claim`, but `max_bytes` also counts the headers, and limits even a single task.
+
+It returns only tasks that a crash of the worker would merely delay. Such a task
+
+- has no lane, deadline or dedupe key, and was never redriven, resent by recovery or released
+- has at least three attempts left, and its last one did not end with an expired lease
+- is in a queue without `max_running`, whose `vanish_limit` is at least 3, and whose `ambiguous_attempts` and
+  `max_releases` are at least 2
+
+It stops at the first due task that is different. It returns nothing while one of the queues has a lane that is ready or
+a lease that has expired, or while the worker is slowed. So if it returns less than you asked for, call `rdq.claim`
+when a slot is free.
+
+Renew the leases of waiting tasks like any other. Release a task that you cannot start within a second or so, or
+whose queue is paused: the channel `rdq_pause` announces the name of such a queue.
+
+Errors: RD001, RD002, RD007, RD009, 55P03.';
+
+create or replace function rdq._queue_lets_wait(settings rdq.queue) returns boolean
+language sql immutable
+-- A task that waits would take the place of one that runs.
+return settings.max_running is null
+  -- One expired lease makes no task a suspect (suspect.sql).
+  and settings.vanish_limit >= 3
+  -- Here, no attempt may be in doubt that need not be.
+  and settings.ambiguous_attempts >= 2
+  -- A task that is given back still has a free release for a shutdown.
+  and settings.max_releases >= 2;
+
+comment on function rdq._queue_lets_wait(rdq.queue) is
+'Tells whether the settings of a queue let its tasks wait in a worker.';
+
+create or replace function rdq._task_may_wait(
+  has_deadline boolean, has_key boolean, is_redriven boolean, attempts_left bigint, releases bigint, vanished bigint
+) returns boolean
+language sql immutable
+-- The deadline could pass while it waits, or while its lease runs out.
+return not has_deadline
+  -- A submit could no longer join it, nor a producer withdraw it.
+  and not has_key
+  -- A slow start and recovery judge by how their tasks end, and how soon.
+  and not is_redriven
+  -- After an expired lease it has two left, and so is no suspect.
+  and attempts_left >= 3
+  -- It is given back at most once, and never vanishes twice in a row without having started.
+  and releases = 0 and vanished = 0;
+
+comment on function rdq._task_may_wait(boolean, boolean, boolean, bigint, bigint, bigint) is
+'Tells whether a task without a lane may wait in a worker. attempts_left includes the one that it is claimed for.';
