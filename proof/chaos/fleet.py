@@ -10,12 +10,13 @@ from pathlib import Path
 from typing import Final
 
 from proof.chaos.system import Plan, address
-from proof.chaos.workload import QUEUES, RECORDED
+from proof.chaos.workload import QUEUES, QUICK, RECORDED
 
 ROOT: Final = Path(__file__).parents[2]
 SOURCES: Final = Path(__file__).with_name("workers")
 RELEASE: Final = "da8fc4f"
 QUICK_JVM: Final = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
+QUICK_SLOTS: Final = 8
 Command = Sequence[str | Path]
 
 
@@ -54,6 +55,7 @@ def build(folder: Path) -> dict[str, tuple[Command, Path]]:
     runner = (sys.executable, "-m", "rdq_runner", "run", handlers, "--log-level=warning")
     return {
         "python": (runner, ROOT),
+        QUICK: (runner, ROOT),
         "released": (runner, released),
         "go": ([folder / "go"], folder),
         "java": (["java", *QUICK_JVM, *jars, "Main"], java),
@@ -76,13 +78,16 @@ class Worker:
     def start(self) -> None:
         self.starts += 1
         self.name = f"{self.kind}-{self.starts}"
-        queues = [queue for queue in QUEUES if queue != RECORDED or self.kind == "sql"]
+        queues = [queue for queue in QUEUES if queue not in (RECORDED, QUICK) or self.kind == "sql"]
+        slots = max(4, int(self.plan.rate) // 25)
+        if self.kind == QUICK:
+            queues, slots = [QUICK], QUICK_SLOTS
         env = {name: os.environ[name] for name in os.environ if not name.startswith(("PG", "RDQ_"))}
         env |= {
             "HISTORY": str(self.plan.folder / f"history/{self.name}.jsonl"),
             "RDQ_NAME": self.name,
             "RDQ_QUEUES": " ".join(queues),
-            "RDQ_CONCURRENCY": str(max(4, int(self.plan.rate) // 25)),
+            "RDQ_CONCURRENCY": str(slots),
             "RDQ_DSN": address(self.port),
             "PGHOST": "127.0.0.1",
             "PGPORT": str(self.port),

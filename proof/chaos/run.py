@@ -16,9 +16,9 @@ import psycopg
 
 from proof.chaos.client import Client, now, record
 from proof.chaos.faults import PATIENCE_SECONDS, Proxy, common_faults, wait_for
-from proof.chaos.fleet import Worker, build, execute
+from proof.chaos.fleet import QUICK_SLOTS, Worker, build, execute
 from proof.chaos.system import Fault, Plan, System, address
-from proof.chaos.workload import DEATHS, PRODUCERS, Workload
+from proof.chaos.workload import DEATHS, PRODUCERS, QUICK, Workload
 
 # Lost connections, full disks, shutdowns, standbys, lock timeouts, and rdq's refusals of operators.
 # RD010 is a lock timeout too: a stopped backend keeps its locks.
@@ -28,6 +28,15 @@ _ON_THE_OLD_SCHEMA: Final = {"released", "sql"}
 _WORK: Final = """
     select split_part(runner, '-', 1), count(*) from rdq.attempt where outcome = 'SUCCEEDED'
     group by 1 order by 1"""
+# Only a claim ahead takes more tasks at once than the runner has slots.
+_AHEAD: Final = f"""
+    select outcome, count(*)
+    from (
+      select outcome, count(*) over (partition by runner, started_at) as together
+      from rdq.attempt where runner ^@ '{QUICK}-'
+    ) a
+    where together > {QUICK_SLOTS}
+    group by outcome"""
 # The operator redrives the dead letters of strict lanes to the very end.
 _LIVE: Final = f"""
     select (select count(*) from rdq.due where queue <> '{DEATHS}')
@@ -66,12 +75,14 @@ class Outcome:
     faults: Counter[str] = field(default_factory=Counter)
     work: dict[str, int] = field(default_factory=dict)
     """How many tasks each kind of worker has completed."""
+    ahead: dict[str, int] = field(default_factory=dict)
+    """How many attempts that were claimed ahead have each outcome."""
     seen: dict[str, int] = field(default_factory=dict)
     problems: list[str] = field(default_factory=list)
     """Why the run has failed, with the violations; empty if it has passed."""
 
     def summary(self) -> str:
-        parts = {"faults": self.faults, "work": self.work, "seen": self.seen}
+        parts = {"faults": self.faults, "work": self.work, "ahead": self.ahead, "seen": self.seen}
         lines = [f"tasks   {self.tasks:,}"]
         for title, counts in parts.items():
             lines.append(f"{title:8}" + ", ".join(f"{k} {n:,}" for k, n in sorted(counts.items())))
@@ -143,6 +154,9 @@ def run(system: System, plan: Plan) -> Outcome:
         operating.result(PATIENCE_SECONDS)
         _wait_while_it_falls(lambda: ask(_LIVE)[0][0])  # for what the operator has sent last
         outcome.work = dict(ask(_WORK))
+        outcome.ahead = dict(observer.call(_AHEAD).rows or [])
+        if not outcome.ahead:
+            outcome.problems.append("no task was claimed ahead")
         for kind, worker in workers.items():
             if kind not in outcome.work:
                 outcome.problems.append(f"the {kind} worker did no work")

@@ -17,12 +17,17 @@ LEASE_SECONDS: Final = 2
 PRODUCERS: Final = 2
 RECORDED: Final = "recorded"
 """Only the SQL worker serves this queue, so all calls about its tasks are in the history."""
+QUICK: Final = "quick"
+"""A runner of that name serves only this queue, whose tasks it may claim ahead."""
+LEAST_BURST: Final = 40
+"""Of its tasks. A runner claims ahead only in a backlog."""
 RECOVERING: Final = ("recovering", "recovering-strict")
 """These get the setting ``recover`` after the upgrade."""
 DEATHS: Final = "deaths"
 """Has the events of their deaths, which nobody works on."""
 QUEUES: Final[dict[str, dict[str, object]]] = {
     "plain": {},
+    QUICK: {"max_attempts": 5},
     "keyed": {},
     "limited": {"lane_max_running": 2},
     "strict": {"lane_order": "strict", "lane_max_running": 1},
@@ -31,7 +36,7 @@ QUEUES: Final[dict[str, dict[str, object]]] = {
     RECORDED: {},
 }
 BUDGET: Final = 3
-SHARES: Final = {"plain": 0.8, "keyed": 0.06, "limited": 0.1, "strict": 0.04}
+SHARES: Final = {"plain": 0.6, QUICK: 0.2, "keyed": 0.06, "limited": 0.1, "strict": 0.04}
 RECOVERY: Final = {
     "recover": {"every": "2 s", "within": "40 s"},
     "ladder": ["50 ms", "6 s"],  # longer than a rest, so that failing tasks are probed too
@@ -73,7 +78,7 @@ class Workload:
             settings = {"lease": LEASE_SECONDS, "max_attempts": BUDGET, "backoff_base": 0.05}
             db.execute("select rdq.create_queue(%s, %s)", [queue, json.dumps(settings | own)])
             rules = {"limit": own.get("lane_max_running"), "strict": "lane_order" in own}
-            rules |= {"lease": LEASE_SECONDS * 1_000_000, "budget": BUDGET}
+            rules |= {"lease": LEASE_SECONDS * 1_000_000, "budget": own.get("max_attempts", BUDGET)}
             record(self._file, {"op": "queue", "queue": queue, **rules})
 
     def turn_on_recovery(self, db: psycopg.Connection) -> None:
@@ -86,10 +91,14 @@ class Workload:
         random, rate = Random(f"{self._plan.seed} producer {number}"), self._plan.rate
         period, due = min(1, 500 / rate), time.monotonic()
         sizes = {q: max(3, round(rate * period * s / PRODUCERS)) for q, s in SHARES.items()}
+        burst = max(sizes.pop(QUICK), LEAST_BURST)
         while not self.draining.wait(due - time.monotonic()):
             due = max(due + period, time.monotonic() - period)
             # If the workers fall behind, a trickle goes on, so that every fault meets submits.
-            wanted = sizes if sum(self._backlog.values()) < 10 * rate else {"plain": 1}
+            backlog = sum(count for queue, count in self._backlog.items() if queue != QUICK)
+            wanted = sizes if backlog < 10 * rate else {"plain": 1}
+            if self._backlog.get(QUICK, 0) < 10 * burst:  # its runner starts after the upgrade
+                wanted = wanted | {QUICK: burst}
             if self._backlog.get(RECORDED, 0) < 20:  # its worker does a few tasks a second
                 wanted = wanted | {RECORDED: 2}
             # A queue sends one failing probe a second, whatever the rate.
@@ -162,7 +171,8 @@ class Workload:
 
     def _task(self, random: Random, queue: str) -> dict[str, str]:
         outlasts_lease = random.random() < (0.08 if queue == RECORDED else 0.002)
-        milliseconds = int(random.expovariate(1 / 20)) + outlasts_lease * LEASE_SECONDS * 1500
+        milliseconds = int(random.expovariate(1 if queue == QUICK else 1 / 20))
+        milliseconds += outlasts_lease * LEASE_SECONDS * 1500
         scripts = [*(OUTAGES if queue in RECOVERING else SCRIPTS).items()]
         if queue == "recovering-strict":
             scripts.pop()

@@ -22,7 +22,7 @@ FAULTS = {
     *("kill postmaster", "stop postmaster", "full disk", "upgrade"),
     *("delay network", "cut network", "freeze network"),
 }
-WORKERS = ("python", "released", "go", "java", "typescript", "sql")
+WORKERS = ("python", "quick", "released", "go", "java", "typescript", "sql")
 EVENTS = {
     *("expired leases", "refused reports", "unknown answers", "joined submits"),
     *("cancels", "single redrives", "bulk redrives", "redriven tasks", "purges"),
