@@ -79,6 +79,11 @@ class RunnerGauges(Collector):
             in_flight.add_metric(pair, count)
         yield in_flight
         yield GaugeMetricFamily(
+            "rdq_claimed_ahead",
+            "Those of the tasks in flight that wait for a slot.",
+            self.leases.waiting_count,
+        )
+        yield GaugeMetricFamily(
             "rdq_overdue",
             "Handlers still running after their timeout or a cancel; run them in a child process.",
             self.overdue(),

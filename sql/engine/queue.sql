@@ -12,7 +12,7 @@ $$;
 
 comment on function rdq.pause_queue(text, text) is
 'Stops workers from claiming tasks of the queue. Running tasks continue, new tasks are accepted, and deadlines
-still apply. Errors: RD001, RD007, RD010.';
+still apply. Runners give back the tasks that they have claimed ahead. Errors: RD001, RD007, RD010.';
 
 create or replace function rdq.resume_queue(queue text, reason text default null) returns void
 language plpgsql security definer
