@@ -14,6 +14,7 @@ from bench import document, figures, plot, tables
 from bench.case import RIVAL, RIVAL_ROUNDS, ROUNDS, Case, Cases, Miscounted, Options
 from bench.contender import Contender
 from bench.contenders.bare_sql import BareSql
+from bench.contenders.last_release import LastRelease
 from bench.contenders.ledger import InPython, InSql
 from bench.contenders.pgmq import Pgmq
 from bench.contenders.rdq import Rdq
@@ -21,7 +22,7 @@ from bench.contenders.same_writes import SameWrites
 from bench.figures import Sample
 from bench.outage import report as outage_report
 from bench.peers import PEERS
-from bench.processes import WorkerFailed
+from bench.processes import ROOT, WorkerFailed, compile_runner
 from bench.stage import Theatre, TooSlow, server
 from bench.workloads import (
     callbacks,
@@ -49,6 +50,7 @@ CONTENDERS: Sequence[Contender] = (
     BareSql(),
     SameWrites(),
     Rdq(),
+    LastRelease(),
     Pgmq(),
     InSql(),
     InPython(),
@@ -141,13 +143,19 @@ def options_of(arguments: Sequence[str]) -> argparse.Namespace:
         help=f"repeatable, or the beginning of some, as growth; of: {', '.join(WORKLOADS)}"
         f" (default: the main variants of {', '.join(USUAL)})",
     )
-    parser.add_argument("--variant", default="", help="only variants that contain this")
+    parser.add_argument(
+        "--variant",
+        action="append",
+        default=[],
+        help="repeatable; only the variant of this name, or else those that contain this",
+    )
     parser.add_argument(
         "--contender",
         action="append",
         default=[],
         metavar="NAME",
-        help=f"repeatable; of: {', '.join(c.name for c in CONTENDERS)} (default: all)",
+        help=f"repeatable; of: {', '.join(c.name for c in CONTENDERS)}"
+        f" (default: all but {LastRelease.name})",
     )
     parser.add_argument("--tasks", type=int, help="another number of tasks than the workload's own")
     parser.add_argument("--seconds", type=float, help="of growth-snapshot and growth-soak")
@@ -179,16 +187,30 @@ def _workloads(beginning: str) -> list[str]:
     return names
 
 
-def _samples(options: argparse.Namespace) -> Iterator[Sample | None]:
-    """Run all; yield what each run measured, which is kept already, or None if it failed."""
+def cases_of(options: argparse.Namespace) -> list[Case]:
+    """Return the cases that a command line asks for."""
     chosen = dict.fromkeys(options.only, ("",)) if options.only else USUAL
     told = Options(tasks=options.tasks, seconds=options.seconds, rows=options.rows)
     cases = [
         case
         for name, words in chosen.items()
         for case in WORKLOADS[name](told)
-        if options.variant in case.variant and any(word in case.variant for word in words)
+        if (case.is_usual or options.only) and any(word in case.variant for word in words)
     ]
+    names = {case.variant for case in cases}
+    wanted = {
+        name
+        for word in options.variant or [""]
+        for name in names
+        if (name == word if word in names else word in name)
+    }
+    return [case for case in cases if case.variant in wanted]
+
+
+def _samples(options: argparse.Namespace) -> Iterator[Sample | None]:
+    """Run all; yield what each run measured, which is kept already, or None if it failed."""
+    cases = cases_of(options)
+    compile_runner(ROOT)
     with server() as postgres, tempfile.TemporaryDirectory() as folder:
         theatre = Theatre(postgres, Path(folder))
         contenders = list(_prepared(theatre, cases, options.contender))
@@ -206,7 +228,7 @@ def _samples(options: argparse.Namespace) -> Iterator[Sample | None]:
 def _runs(case: Case, contender: Contender, pair: int, options: argparse.Namespace) -> bool:
     """Tell whether a contender runs in this round of a case."""
     # Names only narrow the usual run, which leaves out what takes too long.
-    is_usual = case.takes(contender, ()) and not any(
+    is_usual = (case.takes(contender, ()) or isinstance(contender, LastRelease)) and not any(
         word in f"{case.workload}, {case.variant}" for word in UNUSUAL.get(contender.name, ())
     )
     if pair >= case.rounds_of(contender.name, options.repeats):

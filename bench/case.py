@@ -7,13 +7,16 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from bench.contender import ATTEMPTS, Contender, Submits, Work, Works
+from bench.contenders.last_release import LastRelease
 from bench.figures import Figures
 from bench.payloads import batches, payloads
 from bench.peer import Peer
 from bench.stage import Stage, wait_for
-from bench.tables import is_ours
+from bench.tables import RELEASE, is_ours
 
 LOAD_BATCH: Final = 1000
+LOAD_BYTES: Final = 32 * 1024**2
+"""Large payloads are loaded in smaller batches."""
 READY_SECONDS: Final = 30.0
 ROUNDS: Final = 3
 RIVAL: Final = "graphile-worker"
@@ -47,7 +50,8 @@ class Case:
     :param run: measures one of them, on a fresh database.
     :param peers: only these of other projects take part, unless some are named. None: all.
     :param once: it has one round, since it takes long and compares within itself.
-    :param rounds: of rdq and its closest rival; no other contender has more than `ROUNDS`.
+    :param rounds: of rdq, its last release and its closest rival; no other has more than `ROUNDS`.
+    :param is_usual: false if it runs only when its workload is named.
     """
 
     workload: str
@@ -57,6 +61,7 @@ class Case:
     peers: tuple[str, ...] | None = None
     once: bool = False
     rounds: int = ROUNDS
+    is_usual: bool = True
 
     def rounds_of(self, name: str, repeats: int | None) -> int:
         """Return how often a contender runs, where the command line has asked for so many."""
@@ -64,12 +69,15 @@ class Case:
             return 1
         if repeats is not None:
             return repeats
-        return self.rounds if is_ours(name) or name == RIVAL else min(self.rounds, ROUNDS)
+        is_close = is_ours(name) or name in (RELEASE, RIVAL)
+        return self.rounds if is_close else min(self.rounds, ROUNDS)
 
     def takes(self, contender: Contender, named: Sequence[str]) -> bool:
         """Tell whether a contender takes part, where these were named on the command line."""
         if not isinstance(contender, self.requires) or (named and contender.name not in named):
             return False
+        if isinstance(contender, LastRelease):
+            return bool(named) and self.workload in contender.workloads
         if isinstance(contender, Peer) and contender.only_drains:
             return contender.name in (self.peers or ())
         return (
@@ -140,7 +148,7 @@ def run_worker(
         ]
         connection = stack.enter_context(stage.session(autocommit=False))
         wait_for(stage, contender.ready(workers), READY_SECONDS)
-        for batch in batches(texts, LOAD_BATCH):
+        for batch in batches(texts, min(LOAD_BATCH, LOAD_BYTES // max(map(len, texts)))):
             contender.submit_many(connection, work, batch)
         stage.meter.begin(stage.name)
         connection.commit()

@@ -18,8 +18,9 @@ Failure = Mapping[str, str]
 """Its type, message and stack, by these names."""
 
 Work = Literal[
-    "no-op", "no-op async", "storm", "storm async", "doom", "stamp", "mostly", "sleep", "callback"
-]
+    "no-op", "no-op async", "storm", "storm async", "doom", "stamp", "mostly", "sleep", "block",
+    "callback",
+]  # fmt: skip
 """What a worker does with each task, see `bench.work`."""
 
 ATTEMPTS: Final = FAILURES + 1

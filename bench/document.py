@@ -17,7 +17,7 @@ INTRODUCTION: Final = """\
 Figures of two runs, or of two machines, cannot be compared: only the ratios of one run count.
 `docs/about/benchmarks.md` describes the workloads and the contenders.
 """
-COMPARED: Final = "Its tasks a second over theirs in the same round, and its latency over theirs.\n"
+COMPARED: Final = "Each figure of rdq over the same one of the other contender, within a round.\n"
 EXPLANATION: Final = f"""\
 ## How to read it
 
@@ -92,6 +92,7 @@ def _contenders(samples: Sequence[Sample]) -> Iterable[str]:
     known[FLOOR] = ("bare_sql.py", "the stacks of failures")
     known[OWN_FLOOR] = ("same_writes.py", "what rdq keeps of a task that succeeds")
     known[tables.OURS] = ("rdq.py", "every attempt, with the message and the stack of each failure")
+    known[tables.RELEASE] = ("last_release.py", "the same as rdq")
     known[Pgmq.name] = ("pgmq.py", "how often a message was read; one that is done is deleted")
     known[InSql.name] = known[InPython.name] = ("ledger.py", "the same as rdq, and a row a task")
     for name, version in versions.items():

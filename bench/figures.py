@@ -2,7 +2,7 @@
 
 import json
 import statistics
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import NamedTuple
@@ -105,8 +105,15 @@ def ratios(samples: list[Sample], others: list[Sample], extra: str = "") -> list
     :param extra: of what else was measured under this name, instead of the rate.
     """
 
-    def value(sample: Sample) -> float:
-        return sample.figures.extra[extra] if extra else sample.figures.rate
+    def value(figures: Figures) -> float:
+        return figures.extra[extra] if extra else figures.rate
 
-    theirs = {sample.pair: value(sample) for sample in others}
-    return [value(s) / theirs[s.pair] for s in samples if theirs.get(s.pair)]
+    return ratios_of(value, samples, others)
+
+
+def ratios_of(
+    value: Callable[[Figures], float], samples: list[Sample], others: list[Sample]
+) -> list[float]:
+    """Return some value over the other's, of each pair that both were in."""
+    theirs = {sample.pair: value(sample.figures) for sample in others}
+    return [value(s.figures) / theirs[s.pair] for s in samples if theirs.get(s.pair)]

@@ -1,6 +1,7 @@
 """The handlers of ``rdq-runner`` in the benchmark."""
 
 import asyncio
+import time
 
 from bench import work
 from rdq_runner import Handlers, Task
@@ -40,6 +41,12 @@ def doom(task: Task) -> None:
 async def sleep(task: Task) -> None:
     """Hold the task for the seconds that the payload has after its number."""
     await asyncio.sleep(float(task.payload.split()[1]))
+
+
+@handlers.handler("block")
+def block(task: Task) -> None:
+    """Keep a thread waiting, as a call of another service does."""
+    time.sleep(work.BLOCK_SECONDS)
 
 
 @handlers.handler("stamp")

@@ -15,10 +15,11 @@ import psycopg
 from bench import work
 from bench.contender import Failure, Held, Loops
 from bench.contenders.bare_sql import BareSql
+from bench.contenders.last_release import LastRelease
 from bench.contenders.rdq import Rdq
 
 POLL_SECONDS: Final = 5.0
-CONTENDERS: Final[Mapping[str, Loops]] = {BareSql.name: BareSql(), Rdq.name: Rdq()}
+CONTENDERS: Final[Mapping[str, Loops]] = {c.name: c for c in (BareSql(), Rdq(), LastRelease())}
 
 
 def main(dsn: str, batch: int, contender: Loops) -> None:

@@ -15,12 +15,13 @@ import psycopg
 
 from bench.contender import Submits, Work
 from bench.contenders.bare_sql import BareSql
+from bench.contenders.last_release import LastRelease
 from bench.contenders.rdq import Rdq
 from bench.payloads import payloads
 from bench.processes import running
 from bench.stage import Stage
 
-CONTENDERS: Final[Sequence[Submits]] = (BareSql(), Rdq())
+CONTENDERS: Final[Sequence[Submits]] = (BareSql(), Rdq(), LastRelease())
 SESSIONS: Final = 8
 
 

@@ -129,7 +129,7 @@ class Peer:
         :param sessions: so many submits at once.
         """
         log = stage.log(self.module)
-        with self._process(stage.dsn, log) as process:
+        with self._process(stage.workers_dsn, log) as process:
             process.ask("connect", sessions=sessions)
             yield process
 

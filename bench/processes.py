@@ -1,5 +1,6 @@
 """Processes that a run starts, and ends."""
 
+import compileall
 import os
 import subprocess
 import sys
@@ -66,6 +67,14 @@ def saying_where(module: str, *arguments: str) -> Iterator[str]:
             yield process.stdout.readline().strip()
         finally:
             process.terminate()
+
+
+def compile_runner(root: Path) -> None:
+    """Write the bytecode of the runner in a folder, as an installation would.
+
+    Python may be told to write none. Each start would then compile, which takes time and memory.
+    """
+    compileall.compile_dir(root / "rdq_runner", quiet=1)
 
 
 def _end(process: subprocess.Popen[bytes]) -> None:

@@ -42,6 +42,7 @@ class Stage:
     :param dsn: a superuser's.
     :param folder: for files of the run.
     :param another: provides a fresh copy of what this one began as, to measure beside it.
+    :param far_dsn: a slower way to the database, which workers take if there is one.
     """
 
     dsn: str
@@ -49,6 +50,12 @@ class Stage:
     meter: Meter
     folder: Path
     another: Callable[[], AbstractContextManager["Stage"]]
+    far_dsn: str | None = None
+
+    @property
+    def workers_dsn(self) -> str:
+        """How workers reach the database."""
+        return self.far_dsn or self.dsn
 
     @contextmanager
     def session(self, autocommit: bool = True) -> Iterator[psycopg.Connection[Any]]:

@@ -1,15 +1,18 @@
 """Figures as tables: all of them, rdq against each other contender, and growth."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
-from bench.figures import Figures, Sample, Spread, by_case, ratios
+from bench.figures import Figures, Sample, Spread, by_case, ratios, ratios_of
 
 FLOOR: Final = "bare SQL"
 OWN_FLOOR: Final = "same writes"
 OURS: Final = "rdq"
+RELEASE: Final = "last-release"
 GROWTH: Final = "growth"
-LATENCIES: Final[Sequence[str]] = ("p50, ms", "p99, ms")
+PEAK: Final = "peak RSS, MiB"
+INSTEAD_OF_RATE: Final[Sequence[str]] = ("p50, ms", "p99, ms", PEAK)
+"""Where a run has measured these, they are compared."""
 HEADER: Final = (
     "workload", "variant", "contender", "tasks/s", f"÷ {FLOOR}", "server µs", "client µs", "WAL",
     "full pages", "statements", "claims", "reports",
@@ -26,7 +29,8 @@ def figures(samples: Sequence[Sample], markdown: bool = False) -> str:
 def comparisons(samples: Sequence[Sample], markdown: bool = False) -> str:
     """Return the rate of rdq over that of each other contender, a row for each case.
 
-    Of latencies it is the latency instead.
+    Of latencies and memory it is those instead. Where the last release took part, another row has
+    the server's processor time for a task.
     """
     cases = [
         (workload, variant, ours, contenders)
@@ -39,11 +43,11 @@ def comparisons(samples: Sequence[Sample], markdown: bool = False) -> str:
         [
             workload,
             variant,
-            figure or "tasks/s",
-            *(_ratio(ratios(found[ours], found.get(name, []), figure)) for name in others),
+            figure,
+            *(_ratio(ratios_of(value, found[ours], found.get(name, []))) for name in others),
         ]
         for workload, variant, ours, found in cases
-        for figure in [name for name in LATENCIES if name in found[ours][0].figures.extra] or [""]
+        for figure, value in _compared(found[ours][0].figures, RELEASE in found).items()
     ]
     header = ("workload", "variant", "of", *others)
     return "\n".join(_aligned([header, *rows], 3, markdown)) if rows else ""
@@ -64,6 +68,19 @@ def growth(samples: Sequence[Sample], markdown: bool = False) -> str:
 def is_ours(name: str) -> bool:
     """Whether a contender is rdq, or one of its SDKs."""
     return name.partition("-")[0] == OURS
+
+
+def _compared(measured: Figures, with_server: bool) -> Mapping[str, Callable[[Figures], float]]:
+    """Return by name how to read each figure that a case is compared by."""
+
+    def extra(name: str) -> Callable[[Figures], float]:
+        return lambda run: run.extra[name]
+
+    values = {name: extra(name) for name in INSTEAD_OF_RATE if name in measured.extra}
+    values = values or {"tasks/s": lambda run: run.rate}
+    if with_server:
+        values["server µs"] = lambda run: _micros(run.server_cpu, run)
+    return values
 
 
 def _grows(sample: Sample) -> bool:

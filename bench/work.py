@@ -10,6 +10,8 @@ FAILURES: Final = 3
 """A task of the storm fails so many times, and succeeds then."""
 FRAMES: Final = 9
 """Two lines each: with the first and the last line, and the worker's own, a stack of 20 or more."""
+BLOCK_SECONDS: Final = 0.1
+"""So long a slow handler takes."""
 STAMPS_VARIABLE: Final = "RDQ_BENCH_STAMPS"
 """Names a pipe in the environment; not a socket of datagrams, which other languages may lack."""
 

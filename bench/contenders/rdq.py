@@ -3,7 +3,7 @@
 import json
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from importlib.metadata import version
 from itertools import zip_longest
@@ -43,6 +43,11 @@ class Rdq:
             WeakKeyDictionary()
         )
 
+    @property
+    def environment(self) -> Mapping[str, str]:
+        """What its runner has besides our variables."""
+        return {}
+
     def version(self) -> str:
         return version("rdq-runner")
 
@@ -81,7 +86,7 @@ class Rdq:
         connection: Connection,
         ids: Sequence[UUID],
         payloads: Sequence[str],
-        failures: Sequence[Failure],
+        failures: Sequence[Mapping[str, object]],
     ) -> None:
         options = [
             Jsonb({"task_id": task_id, "error": error}, dumps=orjson.dumps)
@@ -91,6 +96,23 @@ class Rdq:
             "select count(*) from rdq.hand_over_many(%s, %b::text[], %b::bytea[], null, %b)",
             [QUEUE, ["no-op"] * len(ids), [payload.encode() for payload in payloads], options],
         )
+
+    def shortened(self, failures: Sequence[Failure]) -> Sequence[Mapping[str, object]]:
+        """Let each failure name the first one's stack, if its own differs only in the message."""
+        first, *others = failures
+        parts = first["stack"].split(first["message"])
+        return [
+            first,
+            *(
+                {**one, "stack": 1} if one["message"].join(parts) == one["stack"] else one
+                for one in others
+            ),
+        ]
+
+    def stack_of(self, connection: Connection, task_id: UUID) -> str:
+        """Return the stack of a task that has failed once."""
+        [(stack,)] = connection.execute("select stack from rdq.history(%s)", [task_id]).fetchall()
+        return str(stack)
 
     def drain(self, connection: Connection, batch: int) -> int:
         return self.drain_queue(connection, QUEUE, batch)
@@ -186,12 +208,12 @@ class Rdq:
     def worker(
         self, stage: Stage, work: Work, concurrency: int, **options: str
     ) -> Iterator[subprocess.Popen[bytes]]:
-        command = [sys.executable, "-m", "rdq_runner", "run", "--dsn", stage.dsn, "--queue", QUEUE]
-        command += ["--handlers", "bench.handlers", "--concurrency", str(concurrency)]
-        command += ["--log-level", "warning"]
+        command = [sys.executable, "-m", "rdq_runner", "run", "--dsn", stage.workers_dsn]
+        command += ["--queue", QUEUE, "--handlers", "bench.handlers"]
+        command += ["--concurrency", str(concurrency), "--log-level", "warning"]
         for name, value in options.items():
             command += [f"--{name.replace('_', '-')}", value]
-        with running(command, stage.log("rdq-runner")) as process:
+        with running(command, stage.log("rdq-runner"), environment=self.environment) as process:
             yield process
 
     def set_endpoint(self, connection: Connection, url: str) -> None:

@@ -43,15 +43,7 @@ def cases(options: Options) -> Sequence[Case]:
 
     def handed_over(sent: str, is_once: bool) -> Case:
         def run(contender: TakesFailures, stage: Stage) -> Figures:
-            # The ids ascend, as those of rdq's clients do.
-            calls = [
-                (
-                    [UUID(int=number_of(text)) for text in texts],
-                    texts,
-                    [FAILURE] if is_once else [*map(_named, texts)],
-                )
-                for texts in batches(payloads(tasks), LOAD_BATCH)
-            ]
+            calls = _calls(tasks, is_once)
             with stage.session() as connection:
                 stage.meter.begin(stage.name)
                 for ids, texts, failures in calls:
@@ -60,10 +52,35 @@ def cases(options: Options) -> Sequence[Case]:
 
         return Case("failures", f"handed over, {LOAD_BATCH} a call, {sent}", (TakesFailures,), run)
 
+    def with_one_stack(rdq: Rdq, stage: Stage) -> Figures:
+        calls = _calls(tasks, is_once=False)
+        with stage.session() as connection:
+            stage.meter.begin(stage.name)
+            for ids, texts, failures in calls:
+                rdq.hand_over(connection, ids, texts, rdq.shortened(failures))
+            figures = _counted(stage.meter.end(tasks), rdq.executions(connection))
+            if rdq.stack_of(connection, ids[-1]) != failures[-1]["stack"]:
+                raise Miscounted("the history has another stack than the failure had")
+            return figures
+
+    one_stack = f"handed over, {LOAD_BATCH} a call, the stack sent once"
     return [
         Case("failures", f"claimed and failed, {REPORT_BATCH} a call", (Rdq,), reported),
         handed_over("each failure sent", is_once=False),
         handed_over("equal messages, the failure sent once", is_once=True),
+        Case("failures", one_stack, (Rdq,), with_one_stack, is_usual=False),
+    ]
+
+
+def _calls(tasks: int, is_once: bool) -> list[tuple[list[UUID], Sequence[str], list[Failure]]]:
+    """Return the ids, payloads and failures of each call. The ids ascend, as a client's do."""
+    return [
+        (
+            [UUID(int=number_of(text)) for text in texts],
+            texts,
+            [FAILURE] if is_once else [*map(_named, texts)],
+        )
+        for texts in batches(payloads(tasks), LOAD_BATCH)
     ]
 
 

@@ -22,8 +22,10 @@ CONCURRENCY = 100
 
 
 def cases(options: Options) -> Sequence[Case]:
-    """Three failures and a success, with threads and with coroutines; four, and then it is dead."""
-    tasks = options.tasks or TASKS
+    """Three failures and a success, with threads and with coroutines; four, and then it is dead.
+
+    Only on request: ten times the tasks, where a process's first second counts for less.
+    """
 
     def case(
         variant: str,
@@ -31,6 +33,7 @@ def cases(options: Options) -> Sequence[Case]:
         concurrency: int = CONCURRENCY,
         requires: tuple[type[Any], ...] = (Works,),
         peers: tuple[str, ...] | None = None,
+        tasks: int = options.tasks or TASKS,
     ) -> Case:
         def run(contender: Works | Peer, stage: Stage) -> Figures:
             return run_workers(contender, stage, work, concurrency, tasks, 1)
@@ -38,12 +41,17 @@ def cases(options: Options) -> Sequence[Case]:
         rounds = RIVAL_ROUNDS if Peer in requires else ROUNDS
         return Case("retry storm", variant, requires, run, peers, rounds=rounds)
 
+    many = 10 * (options.tasks or TASKS)
+    long = f"to success, {CONCURRENCY} coroutines, {many:,} tasks"
     return [
         case(f"to success, {CONCURRENCY} threads", "storm"),
         case(f"to success, {CONCURRENCY} coroutines", "storm async", CONCURRENCY, (Works, Peer)),
         # Graphile Worker holds 500 jobs at once, whatever its concurrency.
         case("to success, 500 coroutines", "storm async", 500, (Rdq, Peer), (RIVAL,)),
         case(f"to death, {CONCURRENCY} threads", "doom"),
+        replace(
+            case(long, "storm async", CONCURRENCY, (Rdq, Peer), (RIVAL,), many), is_usual=False
+        ),
     ]
 
 

@@ -64,7 +64,7 @@ def test_rdq_meets_its_closest_rival_in_five_rounds(workload: str, handlers: int
     [case] = (
         case
         for case in WORKLOADS[workload](Options())
-        if f" {handlers} coroutines" in case.variant and case.takes(rival, ())
+        if f" {handlers} coroutines" in case.variant and case.is_usual and case.takes(rival, ())
     )
     assert case.takes(Rdq(), ())
     assert any(word in case.variant for word in USUAL[workload])
