@@ -105,11 +105,12 @@ class Meter:
 
     def end(self, tasks: int, **extra: float) -> Figures:
         """Return what there was since `begin`."""
+        seconds = time.monotonic() - self.began  # to read the meters takes milliseconds
         began, ended = self._began, self._read()
         calls = self._calls()
         return Figures(
             tasks=tasks,
-            seconds=ended.at - began.at,
+            seconds=seconds,
             server_cpu=ended.server_cpu - began.server_cpu,
             client_cpu=ended.client_cpu - began.client_cpu,
             wal=self._distance(began.wal, ended.wal),
