@@ -51,7 +51,7 @@ class LastRelease(Rdq):
             raise WorkerFailed(f"Python imports {package} instead of the release")
         self._python("-m", "rdq_runner", "migrate", "--dsn", dsn)
 
-    def shortened(self, failures: Sequence[Failure]) -> Sequence[Mapping[str, object]]:
+    def shortened(self, failures: Sequence[Failure]) -> Sequence[object]:
         return failures  # its SQL takes only whole stacks
 
     def _python(self, *words: str) -> str:

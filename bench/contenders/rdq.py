@@ -86,7 +86,7 @@ class Rdq:
         connection: Connection,
         ids: Sequence[UUID],
         payloads: Sequence[str],
-        failures: Sequence[Mapping[str, object]],
+        failures: Sequence[object],
     ) -> None:
         options = [
             Jsonb({"task_id": task_id, "error": error}, dumps=orjson.dumps)
@@ -97,17 +97,17 @@ class Rdq:
             [QUEUE, ["no-op"] * len(ids), [payload.encode() for payload in payloads], options],
         )
 
-    def shortened(self, failures: Sequence[Failure]) -> Sequence[Mapping[str, object]]:
+    def shortened(self, failures: Sequence[Failure]) -> Sequence[object]:
         """Let each failure name the first one's stack, if its own differs only in the message."""
         first, *others = failures
         parts = first["stack"].split(first["message"])
-        return [
-            first,
-            *(
-                {**one, "stack": 1} if one["message"].join(parts) == one["stack"] else one
-                for one in others
-            ),
-        ]
+
+        def short(failure: Failure) -> object:
+            if failure["message"].join(parts) != failure["stack"]:
+                return failure
+            return [1, {"type": failure["type"], "message": failure["message"]}]
+
+        return [first, *map(short, others)]
 
     def stack_of(self, connection: Connection, task_id: UUID) -> str:
         """Return the stack of a task that has failed once."""

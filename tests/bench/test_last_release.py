@@ -85,7 +85,8 @@ def test_the_usual_run_leaves_out_a_variant_that_is_on_request(word):
 def test_only_a_stack_that_differs_in_nothing_but_its_message_is_named():
     first, alike, other = failure_for(1), failure_for(2), failure_for(3, "elsewhere")
 
-    assert Rdq().shortened([first, alike, other]) == [first, {**alike, "stack": 1}, other]
+    named = [1, {"type": alike["type"], "message": alike["message"]}]
+    assert Rdq().shortened([first, alike, other]) == [first, named, other]
 
 
 @pytest.mark.slow
