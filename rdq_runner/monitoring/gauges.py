@@ -70,14 +70,19 @@ class RunnerGauges(Collector):
         )
         in_flight = GaugeMetricFamily(
             "rdq_in_flight",
-            "Tasks that this runner is running; absent if there are none.",
+            "Tasks that this runner is running or has claimed ahead; absent if there are none.",
             labels=["queue", "handler"],
         )
-        claims = [lease.claim for lease in self.leases.running()]
+        claims = [lease.claim for lease in self.leases.in_flight()]
         running = Counter((c.queue, self.label(c.queue, c.handler)) for c in claims)
         for pair, count in running.items():
             in_flight.add_metric(pair, count)
         yield in_flight
+        yield GaugeMetricFamily(
+            "rdq_claimed_ahead",
+            "Those of the tasks in flight that wait for a slot.",
+            self.leases.waiting_count,
+        )
         yield GaugeMetricFamily(
             "rdq_overdue",
             "Handlers still running after their timeout or a cancel; run them in a child process.",
