@@ -55,6 +55,7 @@ HEAVY = (
     "runner/monitoring/test_health.py::*ipv6*",
     "runner/schema/test_copies.py",
     "server/test_kills.py",
+    "sql/base/test_named_stacks.py::*older_schema*",
     "sql/handlers/test_cron.py",
     "sql/races/test_collations.py",
     "sql/test_bodies.py",

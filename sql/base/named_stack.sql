@@ -11,7 +11,7 @@ create or replace function rdq._resolve_stacks(failures jsonb[], are_submitted b
 language plpgsql
 as $$
 declare
-  -- Less than a stack that has been cut, so no stack that is named has been, and none that results will be.
+  -- Shorter than a stack that was cut. So a named stack is as it was sent, and the result is never cut.
   longest constant integer := 60 * 1024;
   -- A few bytes can name a long stack, or put a long message into it thousands of times.
   room bigint := 16 * 1024 * 1024;
@@ -33,7 +33,7 @@ begin
       end if;
       failure := given -> 1;
       message := coalesce(failure ->> 'message', '');
-      size := octet_length(named.stack) + named.messages * greatest(octet_length(message) - octet_length(named.message), 0);
+      size := octet_length(named.stack) + named.occurrences * greatest(octet_length(message) - octet_length(named.message), 0);
       room := room - size;
       if size is null or size > longest or room < 0 or failure ? 'stack' then
         raise sqlstate 'RD002' using
@@ -45,6 +45,7 @@ begin
           end),
           hint = 'In [n, failure], n is the position of an earlier failure, counted from 1. You can always send the stack itself.';
       end if;
+      -- Where the stored stack would be wrong for this message, the failure gets its stack here.
       resolved[place] := case
         when message = named.message or named.fits_others and message <> '' and message = rdq._clip_message(message)
           then rdq._clip_failure(failure) || jsonb_build_object('rdq_stack', last_number::integer)
@@ -69,7 +70,14 @@ return (jsonb_typeof(given -> 1) = 'object' and given -> 2 is null) is true;
 
 comment on function rdq._names_a_stack(jsonb) is 'Tells whether an element of a batch has the form [n, failure].';
 
-create or replace function rdq._named_stack(failure jsonb, longest integer, out stack text, out message text, out messages bigint, out fits_others boolean)
+create or replace function rdq._named_stack(
+  failure jsonb,
+  longest integer,
+  out stack text,
+  out message text,
+  out occurrences bigint,
+  out fits_others boolean
+)
 language plpgsql immutable
 as $$
 declare
@@ -77,12 +85,12 @@ declare
 begin
   stack := failure ->> 'stack';
   message := coalesce(failure ->> 'message', '');
-  messages := 0;
+  occurrences := 0;
   if octet_length(stack) <= longest then
     marked := replace(stack collate "C", message, rdq._message_mark());
-    messages := (octet_length(stack) - octet_length(replace(stack collate "C", message, ''))) / greatest(octet_length(message), 1);
-    -- A template lacks a message that is cut, or that is part of a word.
-    fits_others := marked = coalesce(rdq._template(stack, rdq._clip_message(message)), stack) and message = rdq._clip_message(message)
+    occurrences := (octet_length(stack) - octet_length(replace(stack collate "C", message, ''))) / greatest(octet_length(message), 1);
+    -- A stored stack keeps its message where that is part of a word, or was cut.
+    fits_others := marked = coalesce(rdq._template(stack, message), stack) and message = rdq._clip_message(message)
       and strpos(stack collate "C", rdq._message_mark()) = 0;
   end if;
 end
@@ -107,16 +115,3 @@ return coalesce(failures[number] ->> 'stack', replace(
 ));
 
 comment on function rdq._stack_in(jsonb[], bigint) is 'Returns the stack of failures[number], whether it was sent or named.';
-
-create or replace function rdq._whole_failure(failures jsonb[], number bigint) returns jsonb
-language plpgsql stable
-as $$
-begin
-  return case
-    when failures[number] ? 'rdq_stack' then failures[number] - 'rdq_stack' || jsonb_build_object('stack', rdq._stack_in(failures, number))
-    else failures[number]
-  end;
-end
-$$;
-
-comment on function rdq._whole_failure(jsonb[], bigint) is 'Returns failures[number] as if its stack had been sent.';

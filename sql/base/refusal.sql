@@ -20,10 +20,11 @@ return case when status in ('400', '405') or rdq._is_redirect(status) then null 
 comment on function rdq._refuses(text) is
 'Tells whether an HTTP status is a refusal that can open a circuit breaker. Null for those that _may_be_refusal() decides.';
 
-create or replace function rdq._reports_refusal(failure jsonb) returns boolean
+create or replace function rdq._refusal_in(failures jsonb[], number bigint) returns boolean
 language plpgsql stable
 as $$
 declare
+  failure constant jsonb := failures[number];
   deciding constant jsonpath := '$[*] ? (@.class.type() == "string" || @.status.type() == "number")';
   link jsonb;
   is_refusal boolean := false;
@@ -31,7 +32,7 @@ begin
   if (jsonb_typeof(failure -> 'chains') = 'array' and failure -> 'chains' @? deciding) is not true then
     -- The type is that of the root cause. If the stack shows an error around it, the class is that error's.
     return rdq._refuses(substring(failure ->> 'type' from '^http[.](...)$'))
-      and (failure ->> 'class' is not null and strpos(failure ->> 'stack', E'\nCaused by: ') > 0) is not true;
+      and (failure ->> 'class' is not null and strpos(rdq._stack_in(failures, number), E'\nCaused by: ') > 0) is not true;
   elsif failure ->> 'class' is not null then
     -- The handler, or a response rule of the endpoint, has overruled the answer.
     return false;
@@ -49,8 +50,8 @@ begin
 end
 $$;
 
-comment on function rdq._reports_refusal(jsonb) is
-'Tells whether a PERMANENT failure, as a worker reports it, has that class only because of a refusal; null as in _refuses().';
+comment on function rdq._refusal_in(jsonb[], bigint) is
+'Tells whether the PERMANENT failures[number], as a worker reports it, has that class only because of a refusal; null as in _refuses().';
 
 create or replace function rdq._is_refusal(attempt rdq.attempt) returns boolean
 language sql immutable parallel safe

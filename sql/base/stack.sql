@@ -117,7 +117,8 @@ end
 $$;
 
 comment on function rdq._store_stack(text, text, text) is
-'Returns what an attempt holds for a stack. The caller inserts that attempt, with this very message, in the same transaction.';
+'Returns what an attempt holds for a stack. The caller inserts that attempt, with this message or one that _resolve_stacks() lets
+share it, in the same transaction.';
 
 create or replace function rdq._stack_lock(key text) returns bigint
 language sql immutable

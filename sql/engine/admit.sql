@@ -226,7 +226,7 @@ begin
     )
     select t.task_id, 1, 0, t.queue, 'FAILED', t.error_class, t.error_type, t.message, t.stack, t.detail, least(t.failed_at, moment),
       t.not_before, case
-        when t.error_class = 'PERMANENT' then rdq._reports_refusal(rdq._whole_failure(errors, t.number))
+        when t.error_class = 'PERMANENT' then rdq._refusal_in(errors, t.number)
         when rdq._is_classified(coalesce(t.gave_up, errors[t.number])) then false
       end,
       rdq._zoned_time('error.gave_up.expires', t.gave_up ->> 'expires')

@@ -93,7 +93,7 @@ begin
       x.sent, (x.sent).task_id is not null and forced_reason is null as is_extra,
       rdq._lane_id(e.queue, t.lane) as lane_id, t.seq, q.breaker is not null as has_breaker,
       case c.error_class
-        when 'PERMANENT' then rdq._reports_refusal(rdq._whole_failure(failures, e.failure_no))
+        when 'PERMANENT' then rdq._refusal_in(failures, e.failure_no)
         when 'AMBIGUOUS' then nullif(not rdq._is_classified(failures[e.failure_no]), true)
       end as is_refusal,
       coalesce(forced_reason, rdq._verdict(

@@ -20,6 +20,7 @@ declare
   place integer;
 begin
   -- Stacks that are stored as one come together, so a failure whose stack is not new has that of the failure before it.
+  -- One that names a stack stores that of the named failure, whose message the template leaves out.
   for given in
     select g.queue, g.number, g.places, f.error_class, f.error_type, f.message, f.detail, m.stack is not null as is_marked,
       coalesce(m.stack, f.stack) collate "C" as shared, nullif(rdq._stack_number(failures, g.number), g.number) as named

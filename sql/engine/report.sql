@@ -102,13 +102,15 @@ comment on function rdq.report(uuid[], uuid[], jsonb[]) is
 is an object `{"type", "message", "stack", "detail", "class", "retry_after"}`; `retry_after` is in seconds or an
 interval. `cause` names the cause, in up to 255 bytes: it replaces message and stack in the fingerprint, and is stored
 as the key `rdq_cause` of the detail. To send a failure only once, give the number `n` where the earlier `failures[n]`
-repeats. To send a stack only once, give `[n, failure]`: this failure has no `stack`, and gets that of the earlier object
-`failures[n]`, with its own `message` wherever that one''s stands. A stack that is named may have 60 KiB, and all that a
-call names 16 MiB. Two more keys may be true:
+repeats. Two more keys may be true:
 
 - `hold_lane`: the whole lane of the task waits for `retry_after`
 - `still_running`: the handler could not be stopped, as after a timeout. It counts for limits and strict order until
   you report or release the claim once more, or the lease ends.
+
+To send a stack only once, give the array `[n, failure]`. This failure has no `stack`. It gets that of the earlier object
+`failures[n]`, in which its own `message` replaces each occurrence of that one''s. Such a stack may have 60 KiB with either
+message, and all of them together 16 MiB.
 
 Without a `class`, `chains` may give the facts that decide it. It has an array for each error that came together, with the
 error and its causes, outermost first, each as `{"type", "class", "status", "unsent"}`. Beside an HTTP `status`, give the

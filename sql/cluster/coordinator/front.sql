@@ -144,8 +144,10 @@ begin
     ) with ordinality as t (key, handler, payload, content_type, option, task, number, place)
     -- A failure that names an earlier one is written out, because that one may go to another node.
     cross join lateral (
-      select case when t.number < t.place or rdq._names_a_stack(given[t.place]) then
-        jsonb_build_object('error', rdq._whole_failure(errors, t.number))
+      select case
+        when errors[t.number] ? 'rdq_stack' then
+          jsonb_build_object('error', errors[t.number] - 'rdq_stack' || jsonb_build_object('stack', rdq._stack_in(errors, t.number)))
+        when t.number < t.place or rdq._names_a_stack(given[t.place]) then jsonb_build_object('error', errors[t.number])
       end
     ) r (repeated)
     group by rdq_citus.group_of(t.key)

@@ -11,6 +11,7 @@ import psycopg
 import pytest
 
 from rdq_runner import Handlers, Permanent, Task, submit
+from rdq_runner.database.functions import Functions
 from rdq_runner.tuning import Tuning
 from rdq_runner.worker import claims, reports
 from tests.conftest import Connect
@@ -246,3 +247,25 @@ def test_failures_with_one_stack_keep_their_own_details(queue: Queue, start: Sta
     history = "select coalesce(detail::text, 'null'), stack ~ 'in refuse' from rdq.history(%s)"
     for task, detail in zip(tasks, details, strict=True):
         assert queue.db.execute(history, [task]).fetchall() == [(detail, True)]
+
+
+def test_a_batch_sends_a_stack_once_and_each_attempt_has_its_own(
+    queue: Queue, start: Start, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sent, report = [], Functions.report
+    monkeypatch.setattr(Functions, "report", lambda *call: sent.extend(call[3]) or report(*call))
+    handlers = Handlers()
+
+    @handlers.handler("decline")
+    def decline(task: Task) -> None:
+        raise Permanent(f"declined {task.id}")
+
+    tasks = [queue.submit("decline") for _ in range(200)]
+    start(handlers=handlers, concurrency=50)
+    queue.wait_for("DEAD", *tasks)
+
+    assert any(isinstance(failure, list) for failure in sent)
+    frames, _ = sent[0]["stack"].split(sent[0]["message"])
+    for task in tasks:
+        [(stack,)] = queue.db.execute("select stack from rdq.history(%s)", [task])
+        assert stack.rstrip() == f"{frames}declined {task}"

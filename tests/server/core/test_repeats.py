@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from uuid import uuid4
 
 import httpx
 import pytest
@@ -67,3 +68,24 @@ def test_each_copy_counts_for_the_limit_on_digits() -> None:
     assert repeats.once([failure] * 2) == [failure, 1]
     with pytest.raises(errors.Invalid):
         repeats.once([failure] * 200)
+
+
+@pytest.mark.parametrize("way", ["submitted", "reported"])
+def test_a_request_cannot_name_a_stack_because_its_batch_may_be_joined_or_split(
+    site: Site, way: str
+) -> None:
+    queue, failures = site.queue(), [{"stack": "s"}, [1, {}]]
+    claim = {"task_id": str(uuid4()), "claim_token": str(uuid4())}
+    path, body = {
+        "submitted": (
+            f"/queues/{queue}/tasks",
+            [{"handler": "h", "payload": "", "error": f} for f in failures],
+        ),
+        "reported": ("/reports", [{"reports": [claim | {"failure": f} for f in failures]}]),
+    }[way]
+    kind = "application/x-ndjson" if way == "submitted" else "application/json"
+    with pytest.raises(httpx.HTTPStatusError) as raised:
+        asyncio.run(post(site, path, kind, *body))
+    assert raised.value.response.status_code == 400
+    assert "got `array`" in raised.value.response.text
+    assert site.value("select count(*) from rdq.task where queue = %s", queue) == 0

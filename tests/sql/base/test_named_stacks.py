@@ -9,7 +9,9 @@ import psycopg
 import pytest
 
 import rdq_runner
+from rdq_runner.producers import submit as producers
 from rdq_runner.tasks.batches import stacks_once
+from tests.runner.schema.releases import LATEST, Release
 from tests.support.stacks import RECORDED, awkward, hand_over, submit_text, tasks_with
 
 
@@ -92,7 +94,9 @@ def test_any_stack_may_be_named_and_then_has_each_occurrence_replaced(db, way):
     assert recorded(db, WAYS[way], short) == recorded(db, WAYS[way], whole)
 
 
-def test_the_producer_names_stacks_as_they_are_after_it_has_cleaned_and_cut_them(db):
+def test_the_producer_names_stacks_as_they_are_after_it_has_cleaned_and_cut_them(db, monkeypatch):
+    sent, send = [], producers.send
+    monkeypatch.setattr(producers, "send", lambda *call: sent.append(call[1]) or send(*call))
     given = awkward("producer", 30)
     given += [
         {"message": f"no\0 {n}\ud800", "stack": f"{'frame ' * 30}\nE: no\0 {n}\ud800\n"}
@@ -107,6 +111,7 @@ def test_the_producer_names_stacks_as_they_are_after_it_has_cleaned_and_cut_them
         rdq_runner.submit_many(db, queue, tasks_with(given))
 
     assert recorded(db, together, given) == recorded(db, one_by_one, given)
+    assert named(task["error"] for task in json.loads(sent[0].parameters["tasks"])) > len(given) / 3
 
 
 def test_python_sends_the_stacks_that_a_batch_has_no_room_to_name(db):
@@ -123,3 +128,13 @@ def test_a_batch_that_names_too_much_is_refused_whole(db):
         recorded(db, hand_over, given)
     assert raised.value.sqlstate == "RD002"
     assert db.execute("select from rdq.task").fetchall() == []
+
+
+def test_an_older_schema_refuses_a_named_stack_and_stores_nothing(bare, tmp_path):
+    Release.unpack(LATEST, tmp_path).run(bare, "migrate")
+    given = [{"message": f"no {n}", "stack": f"E: no {n}"} for n in range(2)]
+    with psycopg.connect(bare, autocommit=True) as db:
+        db.execute("select rdq.create_queue('q')")
+        with pytest.raises(psycopg.Error, match=r"tasks\[1\]: error is not an object: array"):
+            rdq_runner.submit_many(db, "q", tasks_with(given))
+        assert db.execute("select from rdq.task").fetchall() == []
