@@ -47,6 +47,7 @@ HEAVY = (
     "server/core/*::test_behind_a*_pooler_*",
     "server/grpc",
     "server/signin/test_browser.py",
+    "sql/base/test_named_stacks.py::*older_schema*",
     "surface/test_surface.py::test_other_tools_*",
     "test_revision.py",
     # They need plpgsql_check, pg_cron, ICU, XML, IPv6 or Linux.
@@ -55,7 +56,6 @@ HEAVY = (
     "runner/monitoring/test_health.py::*ipv6*",
     "runner/schema/test_copies.py",
     "server/test_kills.py",
-    "sql/base/test_named_stacks.py::*older_schema*",
     "sql/handlers/test_cron.py",
     "sql/races/test_collations.py",
     "sql/test_bodies.py",
