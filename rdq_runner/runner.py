@@ -251,7 +251,7 @@ class Runner:
         self._after = AfterHooks(after_hooks(handlers), self._hooks_progressed)
         # A task that a limit of this runner holds back would keep all behind it waiting.
         may_wait = claim_ahead and not plan.bounds and not handlers.limits()
-        self._ahead = ahead = Ahead(leases, concurrency, most=max_unreported if may_wait else 0)
+        self._ahead = ahead = Ahead(leases, concurrency, max_unreported if may_wait else 0, tuning)
         self._schedule = schedule = ClaimSchedule(
             concurrency,
             free=ahead.room,

@@ -40,8 +40,17 @@ class Tuning:
     """Claim again this soon after there was work, then after twice that time, and so on up to the
     poll interval."""
 
+    quick_seconds: float = 0.04
+    """An attempt that takes less is quick, and a reason to claim ahead."""
+
+    quick_window_seconds: float = 0.1
+    """Claim as many tasks ahead as have ended quickly within this time."""
+
     longest_wait_seconds: float = 1.0
     """Give back a task that was claimed ahead, and has found no slot for this long."""
+
+    misjudged_seconds: float = 60.0
+    """After that, claim nothing ahead for this long: quick attempts do not predict the next."""
 
     listener_check_seconds: float = 15.0
     """Check this often that the connection on which nothing is heard still works."""

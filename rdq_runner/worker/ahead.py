@@ -11,11 +11,8 @@ from collections import deque
 from typing import Final
 
 from rdq_runner.tasks.leases import Lease, Leases
+from rdq_runner.tuning import Tuning
 
-# An attempt that takes less is quick.
-QUICK_SECONDS: Final = 0.04
-# The quick attempts of so long a time are counted.
-WINDOW_SECONDS: Final = 0.1
 # Fewer quick attempts prove nothing, and fewer waiting tasks would save little.
 LEAST_AHEAD: Final = 16
 MOST_AHEAD: Final = 500
@@ -26,8 +23,6 @@ IN_VAIN_SECONDS: Final = 0.005
 LONGEST_IN_VAIN_SECONDS: Final = 1.0
 # The pause after a task with a lane, whose next task would have to wait for all that wait here.
 LANE_SECONDS: Final = 1.0
-# The pause after tasks have waited for too long: quick attempts do not predict the next ones here.
-MISJUDGED_SECONDS: Final = 60.0
 
 
 class Ahead:
@@ -40,10 +35,11 @@ class Ahead:
         With 0, the runner never claims ahead.
     """
 
-    def __init__(self, leases: Leases, slots: int, most: int) -> None:
+    def __init__(self, leases: Leases, slots: int, most: int, tuning: Tuning) -> None:
         self._leases = leases
         self._slots = slots
         self._most = most
+        self._tuning = tuning
         self._quick_ends: deque[float] = deque(maxlen=max(MOST_AHEAD, slots))
         self._target = 0  # how many tasks shall wait, as long as claims ahead get all they ask for
         self._in_vain_seconds = 0.0
@@ -52,12 +48,12 @@ class Ahead:
 
     def ended(self, lease: Lease) -> None:
         """Take note of an attempt that has succeeded or failed."""
-        if lease.ended_at and lease.ended_at - lease.began_at < QUICK_SECONDS:
+        if lease.ended_at and lease.ended_at - lease.began_at < self._tuning.quick_seconds:
             self._quick_ends.append(lease.ended_at)
 
     def misjudged(self) -> None:
         """Take note that tasks have waited for too long."""
-        self._trust_at = time.monotonic() + MISJUDGED_SECONDS
+        self._trust_at = time.monotonic() + self._tuning.misjudged_seconds
 
     def free_slots(self) -> int:
         """Return how many slots no task has or waits for. It may be negative."""
@@ -73,7 +69,7 @@ class Ahead:
     def plan(self, *, more_is_due: bool) -> int:
         """Return how many tasks to claim ahead now, perhaps none."""
         now, ends = time.monotonic(), self._quick_ends
-        quick = len(ends) - bisect(ends, now - WINDOW_SECONDS)
+        quick = len(ends) - bisect(ends, now - self._tuning.quick_window_seconds)
         is_paused = now < max(self._resume_at, self._trust_at)
         if is_paused or not more_is_due or quick < max(LEAST_AHEAD, self._slots):
             self._target = 0
