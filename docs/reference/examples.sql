@@ -69,6 +69,18 @@ select rdq.abandon_claim('worker 1', 'request 1', array[:'claim_token']::uuid[])
 -- not shown
 rollback;
 
+-- not shown
+begin;
+select rdq.create_queue('thumbnails');
+select rdq.submit('thumbnails', 'resize', '{"image": 1}'::json);
+
+-- rdq.claim_ahead
+select task_id, claim_token, handler, convert_from(payload, 'UTF8') as payload
+from rdq.claim_ahead('{thumbnails}', 'worker 1', 100, max_bytes => 4194304);
+
+-- not shown
+rollback;
+
 -- rdq.uuid_v7
 select rdq.uuid_v7();
 

@@ -27,6 +27,7 @@ insert into sample values
   ('select rdq.fail(gen_random_uuid(), gen_random_uuid(), ''E'')', 'worker admin'),
   ('select rdq.report(''{}'', ''{}'', ''{}'')', 'worker admin'),
   ('select rdq.release(''{}'', ''{}'')', 'worker admin'),
+  ('select task_id from rdq.claim_ahead(array[''q''], ''r'', 1)', 'worker admin'),
   ('select rdq.next_due_at(array[''q''])', 'worker admin'),
   ('select rdq.reclaim(10, array[''q''])', 'worker operator admin'),
   ('select rdq.tick(10, array[''q''])', 'worker operator admin'),

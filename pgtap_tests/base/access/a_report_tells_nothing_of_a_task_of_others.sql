@@ -28,6 +28,7 @@ select is(
   s.statement)
 from (values
   ('select count(*) from rdq.claim(array[%L], ''r'')'),
+  ('select count(*) from rdq.claim_ahead(array[%L], ''r'', 1)'),
   ('select rdq.next_due_at(array[%L])'),
   ('select count(*) from rdq.policies(array[%L])'),
   ('select count(*) from rdq.tick(10, array[%L])')

@@ -20,6 +20,7 @@ insert into sample values
   ('rdq.max_payload_bytes(%1$L)', 'produced'),
   ('rdq.submit_many(%1$L, ''[{"handler": "h", "payload": "x"}]'')', 'produced'),
   ('rdq.claim(array[%1$L], ''r'')', 'worked'),
+  ('rdq.claim_ahead(array[%1$L], ''r'', 1)', 'worked'),
   ('rdq.next_due_at(array[%1$L])', 'worked'),
   ('rdq.reclaim(10, array[%1$L])', 'worked operated'),
   ('rdq.tick(10, array[%1$L])', 'worked operated'),

@@ -55,6 +55,9 @@ class Caller:
 
         yield self._measure("second claim", claim, batch)
         yield self._measure("release", "select * from rdq.release(%s, %s)", *self._held())
+        ahead = "select * from rdq.claim_ahead('{q}', 'measured', %s)"
+        yield self._measure("claim_ahead", ahead, batch)
+        self._connection.execute("select rdq.release(%s, %s)", self._held())
         yield self._measure("third claim", claim, batch)
         ids, _ = self._held()
         self._connection.execute(

@@ -120,6 +120,7 @@ CALLS = {
         "exchange": """
           (array[%(held)s::uuid], array[%(token)s::uuid], null, array[%(q)s], 'w', 2)""",
         "claim": "(array[%(q)s], 'w', 2)",
+        "claim_ahead": "(array[%(q)s], 'w', 2)",
         "abandon_claim": "('w', 'request', array[%(token)s::uuid])",
         "heartbeat": "(array[%(held)s::uuid], array[%(token)s::uuid])",
         "redelivery": "(%(held)s, %(token)s)",
