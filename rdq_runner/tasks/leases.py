@@ -244,6 +244,12 @@ class Leases:
         return len(self._running)
 
     @property
+    def in_flight_count(self) -> int:
+        """The number of leases that run or wait. One that is just starting counts once."""
+        with self._lock:
+            return len(self._running) + len(self._waiting)
+
+    @property
     def finished_count(self) -> int:
         """The number of leases whose outcome is still to be reported."""
         return len(self._finished)

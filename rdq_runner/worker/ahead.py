@@ -57,8 +57,7 @@ class Ahead:
 
     def free_slots(self) -> int:
         """Return how many slots no task has or waits for. It may be negative."""
-        # A task that starts meanwhile is counted twice, and not missed.
-        return self._slots - self._leases.waiting_count - self._leases.running_count
+        return self._slots - self._leases.in_flight_count
 
     def room(self) -> int:
         """Return how many tasks the next claim would ask for; none until half have started."""
