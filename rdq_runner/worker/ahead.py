@@ -61,9 +61,11 @@ class Ahead:
 
     def room(self) -> int:
         """Return how many tasks the next claim would ask for; none until half have started."""
-        if self._leases.waiting_count > self._target // 2:
+        free = self.free_slots()
+        # A free slot counts at once: nothing wakes the claims when the waiting tasks have started.
+        if free <= 0 and self._leases.waiting_count > self._target // 2:
             return 0
-        return self.free_slots() + self._target
+        return free + self._target
 
     def plan(self, *, more_is_due: bool) -> int:
         """Return how many tasks to claim ahead now, perhaps none."""

@@ -71,6 +71,7 @@ class ClaimSchedule:
         self.more_is_due = False
         """The last claim has probably left tasks behind."""
         self._held_up = False  # the backlog of unreported outcomes was full at the last look
+        self._is_full = False  # there was no room at the last look; tasks may wait for the slots
         self._is_task_held_back = False  # a task is due, but the last claim found nothing
         self._has_reported = False  # since the last claim began
         self._freed_at: float | None = None
@@ -98,7 +99,8 @@ class ClaimSchedule:
         first = self._freed_at is None
         if first:
             self._freed_at = time.monotonic()
-        if self.more_is_due and (first or self._free() >= self._enough):
+        enough = 1 if self._is_full else self._enough
+        if self.more_is_due and (first or self._free() >= enough):
             self.wake()
             return True
         return False
@@ -139,7 +141,8 @@ class ClaimSchedule:
         if self._held_up and self._is_backlog_full():
             return math.inf
         now = time.monotonic()
-        if self._free() <= 0:
+        self._is_full = self._free() <= 0
+        if self._is_full:
             self.more_is_due = True
             if self._free() <= 0:
                 return math.inf

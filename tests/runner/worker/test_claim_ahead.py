@@ -13,6 +13,8 @@ from tests.support.waiting import wait_until
 from tests.support.watching import Watched
 
 MAY_NOT_WAIT = "max_attempts => 1"
+# Only an event wakes such a runner.
+SLEEPY = {**PATIENT, "tick_seconds": 3600}
 
 
 def most_at_once(spans):
@@ -176,3 +178,24 @@ def test_tasks_that_may_not_wait_cause_few_claims_in_vain(backlog):
     assert backlog.largest_claim() <= SLOTS
     assert 0 < calls["claim_ahead"] <= 15 + 2 * seconds
     assert calls["claim"] <= len(tasks)
+
+
+def test_the_one_slot_that_slow_tasks_leave_is_used_after_the_last_waiting_task(backlog):
+    backlog.add(100)
+    gates = backlog.add_gates(SLOTS - 1) | backlog.add_gates(1, name="one")
+    waiting, behind = backlog.add(10, seconds=0.01), backlog.add(5, options=MAY_NOT_WAIT)
+    backlog.run(tuning=SLEEPY)
+    backlog.wait_until_waiting(gates, len(waiting))
+    backlog.open("one")
+    wait_until(lambda: behind <= backlog.having("SUCCEEDED"))
+
+
+def test_slots_that_become_free_together_are_used_beside_a_slow_task_that_has_waited(backlog):
+    backlog.add(100)
+    gates = backlog.add_gates(handler="async-gate")
+    backlog.add_gates(1, name="slow")
+    behind = backlog.add(5, options=MAY_NOT_WAIT)
+    backlog.run(tuning=SLEEPY)
+    backlog.wait_until_waiting(gates)
+    backlog.open()
+    wait_until(lambda: behind <= backlog.having("SUCCEEDED"))
