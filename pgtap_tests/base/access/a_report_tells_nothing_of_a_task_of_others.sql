@@ -1,7 +1,7 @@
 begin;
 \ir ../../helpers/common.psql
 \ir ../../helpers/roles.psql
-select plan(10);
+select plan(11);
 
 select rdq.create_queue(q.name) from unnest('{ours,theirs}'::text[]) q (name);
 select pg_temp.create_role('worker', '{ours}');

@@ -131,7 +131,7 @@ class Backlog:
         wait_until(lambda: not self.ids("select task_id from rdq.tasks where status ~ 'PEND|IN_'"))
 
     def stall(self, *options: str, **arguments) -> tuple[RunnerProcess, set[UUID], set[UUID]]:
-        """Return a runner, the gates that have its slots, and the rest of the queue, which waits."""
+        """Return a runner, the gates that have its slots, and all later tasks, which wait."""
         self.add(100)
         gates, rest = self.add_gates(), self.add(20)
         runner = self.run(*options, **arguments)

@@ -119,7 +119,7 @@ def test_a_shutdown_gives_back_what_finds_no_slot_at_no_cost(backlog, grace):
 
 
 def test_no_task_starts_after_its_cancel_was_heard(backlog):
-    runner, gates, waiting = backlog.stall(*SHORT_LEASE)
+    runner, _, waiting = backlog.stall(*SHORT_LEASE)
     cancelled = {*sorted(waiting)[::3]}
     backlog.rows("select rdq.cancel(id) from unnest(%s::uuid[]) id", [*cancelled])
     wait_until(lambda: sum(e["event"] == "lease lost" for e in runner.events) >= len(cancelled))

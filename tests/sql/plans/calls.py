@@ -55,9 +55,8 @@ class Caller:
 
         yield self._measure("second claim", claim, batch)
         yield self._measure("release", "select * from rdq.release(%s, %s)", *self._held())
-        ahead = "select * from rdq.claim_ahead('{q}', 'measured', %s)"
-        yield self._measure("claim_ahead", ahead, batch)
-        self._connection.execute("select rdq.release(%s, %s)", self._held())
+        # These tasks have deadlines. It takes none of them, but has read them all.
+        yield self.claim_ahead(batch)._replace(rows=batch)
         yield self._measure("third claim", claim, batch)
         ids, _ = self._held()
         self._connection.execute(
@@ -78,6 +77,10 @@ class Caller:
         yield self._measure("submit that joins", submit, key)
         items = Jsonb([{"handler": "h", "payload": "payload"}] * batch)
         yield self._measure("submit_many", "select * from rdq.submit_many('q', %s)", items)
+
+    def claim_ahead(self, batch: int) -> Cost:
+        query = "select * from rdq.claim_ahead('{q}', 'measured', %s)"
+        return self._measure("claim_ahead", query, batch)
 
     def _measure(self, call: str, query: str, *parameters: object) -> Cost:
         cursor = psycopg.ClientCursor(self._connection)

@@ -47,6 +47,15 @@ def test_calls_touch_a_bounded_number_of_pages_beside_a_crowd_of_dead_and_future
     }
     assert not excess
 
+    db.execute("update rdq.due set due_at = now() + '1 day' where due_at < now() + '1 hour'")
+    db.execute("""select rdq.alter_queue('q', '{"give_up_after": null}')""")
+    db.execute("select rdq.submit('q', 'h', 'x'::text) from generate_series(1, %s)", [2 * BATCH])
+    warmed.claim_ahead(BATCH)  # passes the tickets that were moved
+    pages.so_far(db)
+    ahead = warmed.claim_ahead(BATCH)
+    assert ahead.rows == BATCH
+    assert ahead.pages <= ahead.bound
+
 
 def warm(caller: Caller, db: psycopg.Connection[Any]) -> None:
     """Let a session cache its plans while there is hardly anything in the tables."""
