@@ -295,16 +295,22 @@ class Claims(Loop):
         if not most:
             return False
         asked_at = time.monotonic()
-        claims = rdq.claim_ahead(
-            queues,
-            plan.runner,
-            most,
-            plan.lease,
-            plan.code_version,
-            self._not_after(asked_at),
-            self._routes.only_functions,
-            self._ahead.free_bytes(),
-        )
+        try:
+            claims = rdq.claim_ahead(
+                queues,
+                plan.runner,
+                most,
+                plan.lease,
+                plan.code_version,
+                self._not_after(asked_at),
+                self._routes.only_functions,
+                self._ahead.free_bytes(),
+            )
+        except psycopg.errors.InsufficientPrivilege:  # rights by hand must not hold up all claims
+            say(logging.WARNING, "cannot claim ahead", hint="grant execute on rdq.claim_ahead")
+            self._ahead.misjudged()
+            self._ahead.claimed(most, 0)
+            return False
         self._ahead.claimed(most, len(claims))
         if leases := leases_of(claims, asked_at):
             # Routed before any refresh, like the tasks that start at once.

@@ -69,10 +69,16 @@ class Backlog:
         (self._folder / name).unlink()
 
     def run(
-        self, *options: str, slots: int = SLOTS, dsn: str = "", tuning: dict = PATIENT, queue="q"
+        self,
+        *options: str,
+        slots: int = SLOTS,
+        dsn: str = "",
+        role: str = "none",
+        tuning: dict = PATIENT,
+        queue: str = "q",
     ) -> RunnerProcess:
         """Start a runner's process, whose calls the server counts."""
-        dsn = make_conninfo(dsn or self.dsn, options="-c track_functions=pl")
+        dsn = make_conninfo(dsn or self.dsn, options=f"-c track_functions=pl -c role={role}")
         if "--handlers" not in options:
             options += ("--handlers", "tests.runner.worker.quick:handlers")
         with pytest.MonkeyPatch.context() as patch:

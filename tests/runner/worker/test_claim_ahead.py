@@ -3,6 +3,7 @@
 import time
 from itertools import accumulate
 from random import Random
+from uuid import uuid4
 
 import pytest
 
@@ -158,6 +159,22 @@ def test_the_configuration_file_turns_it_off(backlog, tmp_path):
     tasks = backlog.add(100)
     assert backlog.drain("--config", str(file))["claim_ahead"] == 0
     assert backlog.having("SUCCEEDED") == tasks
+
+
+def test_a_runner_whose_rights_were_granted_by_hand_works_without_claiming_ahead(backlog):
+    role, db = f"rdq_test_{uuid4().hex}", backlog.queue.db
+    db.execute(f"create role {role}")
+    try:
+        db.execute("select rdq.grant_access(%s, 'worker')", [role])
+        db.execute(f"revoke execute on function rdq.claim_ahead from {role}")
+        tasks = backlog.add(100)
+        runner = backlog.run("--until-idle", role=role)
+        assert runner.ended() == 0
+    finally:
+        db.execute(f"drop owned by {role}; drop role {role}")
+    assert backlog.having("SUCCEEDED") == tasks
+    complaints = [event["event"] for event in runner.events if event["level"].lower() != "info"]
+    assert complaints == ["cannot claim ahead"]
 
 
 def test_slow_handlers_never_claim_ahead(backlog):
