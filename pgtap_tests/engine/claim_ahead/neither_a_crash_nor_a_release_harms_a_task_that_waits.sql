@@ -2,7 +2,7 @@
 begin;
 \ir ../../helpers/lanes.psql
 \ir ../../helpers/ahead.psql
-select plan(9);
+select plan(10);
 set local client_min_messages = warning;
 select setseed(0.8);
 
@@ -60,12 +60,14 @@ select
 from waiting w
 left join rdq.attempt a on (a.task_id, a.attempt_no) = (w.task_id, w.attempt_no)
 left join rdq.due d on d.task_id = w.task_id \gset
+select count(*) as too_late from waiting w join rdq.task t on t.id = w.task_id where t.give_up_at < now() \gset
 select count(*) as twice from waiting w cross join lateral rdq.claim_ahead(array[w.queue], 'ahead', 10) \gset
 select (select count(*) from waiting) - count(*) as not_run from pg_temp.next_claims() \gset
 rollback to before_the_crash;
 
 select is(:not_retried, 0, 'after a crash, none is dead');
 select is(:suspected, 0, 'none is a suspect');
+select is(:too_late, 0, 'none has missed its deadline');
 select is(:twice, 0, 'none waits again before it has run');
 select is(:not_run, 0, 'and each of them runs');
 
