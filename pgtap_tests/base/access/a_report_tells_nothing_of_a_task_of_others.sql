@@ -1,7 +1,7 @@
 begin;
 \ir ../../helpers/common.psql
 \ir ../../helpers/roles.psql
-select plan(10);
+select plan(11);
 
 select rdq.create_queue(q.name) from unnest('{ours,theirs}'::text[]) q (name);
 select pg_temp.create_role('worker', '{ours}');
@@ -28,6 +28,7 @@ select is(
   s.statement)
 from (values
   ('select count(*) from rdq.claim(array[%L], ''r'')'),
+  ('select count(*) from rdq.claim_ahead(array[%L], ''r'', 1)'),
   ('select rdq.next_due_at(array[%L])'),
   ('select count(*) from rdq.policies(array[%L])'),
   ('select count(*) from rdq.tick(10, array[%L])')
