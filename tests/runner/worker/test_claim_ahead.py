@@ -50,6 +50,14 @@ def test_each_task_runs_once_and_no_more_at_once_than_there_are_slots(backlog):
     assert 1 < most_at_once(spans) <= SLOTS
 
 
+def test_a_runner_with_the_usual_figures_claims_ahead_for_handlers_that_do_nothing(backlog):
+    tasks = backlog.add(2000)
+    backlog.drain(slots=8, tuning={})
+    assert backlog.largest_claim() > 8
+    assert backlog.having("SUCCEEDED") == tasks
+    assert all(len(runs) == 1 for runs in backlog.executions().values())
+
+
 def test_two_runners_share_slow_tasks_that_follow_quick_ones(backlog):
     backlog.add(100)
     slow = backlog.add_gates(5 * SLOTS)

@@ -11,6 +11,8 @@ from tests.support.waiting import wait_until
 
 FRAGILE = ["max_attempts => 1", "max_attempts => 2", "give_up_at => now() + '1 hour'"]
 SHORT_LEASE = ("--lease", "3")
+# After so many quick tasks, a runner holds at least a third as many.
+FOR_HUNDREDS = 750
 
 
 def take_back(backlog):
@@ -45,7 +47,7 @@ def first_attempts(backlog):
 
 @pytest.mark.parametrize("first", range(len(FRAGILE)), ids=["1 attempt", "2 attempts", "deadline"])
 def test_a_kill_ends_no_task_that_was_only_waiting(backlog, first):
-    tasks = backlog.add(500)
+    tasks = backlog.add(FOR_HUNDREDS)
     gates, sturdy = backlog.add_gates(), backlog.add(200)
     for options in FRAGILE[first:] + FRAGILE[:first]:
         tasks |= backlog.add(5, options=options) | backlog.add(5)
@@ -63,7 +65,7 @@ def test_a_kill_ends_no_task_that_was_only_waiting(backlog, first):
 
 
 def test_the_task_that_crashes_runners_is_blamed_and_none_that_waited_behind_it(backlog):
-    backlog.add(500)
+    backlog.add(FOR_HUNDREDS)
     [poison], waiting = backlog.add_gates(1, "poison"), backlog.add(200)
     for options in FRAGILE:
         backlog.add(5, options=options), backlog.add(5)
