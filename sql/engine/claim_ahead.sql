@@ -121,7 +121,7 @@ begin
   ),
   -- 3. Go through the queues in turn, up to the first task that may not wait or does not fit. One that was deleted by hand has no size.
   fitting as materialized (
-    select j.*, gen_random_uuid() as claim_token, moment + coalesce(claim_ahead.lease, j.lease) as expires_at
+    select j.*
     from (
       select j.*, bool_and(j.may_wait and j.bytes is not null) over so_far as all_may_wait, sum(j.bytes) over so_far as all_bytes
       from judged j
@@ -129,20 +129,26 @@ begin
     ) j
     where j.all_may_wait and (j.all_bytes > max_bytes) is not true
   ),
-  -- 4. Replace their tickets by leases. The other tickets stay as they are.
-  taken as (
-    delete from rdq.due d where d.ctid = any (array(select f.ticket from fitting f))
+  -- 4. Replace their tickets by leases. The other tickets stay as they are. Only a ticket that was deleted here counts, and
+  -- "is true" makes the planner check that in a hash table.
+  deleted as (
+    delete from rdq.due d where d.ctid = any (array(select f.ticket from fitting f)) returning d.task_id
+  ),
+  taken as materialized (
+    select f.*, gen_random_uuid() as claim_token, moment + coalesce(claim_ahead.lease, f.lease) as expires_at
+    from fitting f
+    where (f.task_id in (select d.task_id from deleted d)) is true
   ),
   written as (
     insert into rdq.lease (task_id, claim_token, queue, life, runner, code_version, claimed_at, expires_at, attempt_no, has_key)
-    select f.task_id, f.claim_token, f.queue, 0, claim_ahead.runner, claim_ahead.code_version, moment, f.expires_at, f.next_no, false
-    from fitting f
+    select t.task_id, t.claim_token, t.queue, 0, claim_ahead.runner, claim_ahead.code_version, moment, t.expires_at, t.next_no, false
+    from taken t
   )
   select
-    f.task_id, f.claim_token, f.queue, f.handler, f.handler_version, f.payload, rdq._content_type(f.content_type),
-    coalesce(f.headers, '{}'), f.next_no, f.runs::integer + 1, 0, moment, f.expires_at, null::timestamptz, f.created_at, f.due_at,
+    t.task_id, t.claim_token, t.queue, t.handler, t.handler_version, t.payload, rdq._content_type(t.content_type),
+    coalesce(t.headers, '{}'), t.next_no, t.runs::integer + 1, 0, moment, t.expires_at, null::timestamptz, t.created_at, t.due_at,
     null::text
-  from fitting f;
+  from taken t;
 end
 $$;
 
