@@ -1,7 +1,7 @@
 """JSON that no schema describes: of commands, of SQL results and of notifications.
 
 The keys come from real runs. A line of `QUERIES` or `COMMANDS` is the subject of its facts, so add
-lines instead of changing them.
+lines instead of changing them. Whatever `FILL` sets up must last, however slow the machine is.
 """
 
 import json
@@ -31,7 +31,7 @@ FILL = """
     select rdq.create_queue('ledger', '{"lane_order": "strict"}');
     select rdq.submit('ledger', 'book', '{}'::json, lane => 'a', task_id => '<head>');
     select rdq.submit('ledger', 'book', '{}'::json, lane => 'a', task_id => '<behind>');
-    select rdq.create_queue('mail', '{"breaker": {"sample": 2}}');
+    select rdq.create_queue('mail', '{"breaker": {"sample": 2, "cooldown": 3600, "cap": 3600}}');
     select rdq.submit('mail', 'send', '{}'::json, lane => 'a') from generate_series(1, 2);
     select rdq.fail(task_id, claim_token, 'CardExpired', 'expired', stack => 'pay.py',
       detail => '{"code": 1}', error_class => 'PERMANENT')
