@@ -84,9 +84,9 @@ class Caller:
 
     def _measure(self, call: str, query: str, *parameters: object) -> Cost:
         cursor = psycopg.ClientCursor(self._connection)
-        before = pages.so_far(self._connection)
-        rows = cursor.execute(query.encode(), parameters).fetchall()
-        return Cost(call, len(rows), pages.so_far(self._connection) - before)
+        with pages.counted(self._connection) as touched:
+            rows = cursor.execute(query.encode(), parameters).fetchall()
+        return Cost(call, len(rows), touched.pages)
 
     def _held(self) -> tuple[Sequence[UUID], Sequence[UUID]]:
         rows = self._connection.execute(

@@ -48,9 +48,11 @@ def _doctor(db: Connection, size: int) -> Costs:
     db.execute(_PAST.format(each=size).encode())
     for state in ("without statistics", "with them"):
         db.execute("select from rdq.doctor()")
-        before = pages.so_far(db)
-        said = str(db.execute("select finding from rdq.doctor() where subject = 'q'").fetchall())
-        costs[state] = pages.so_far(db) - before
+        with pages.counted(db) as touched:
+            said = str(
+                db.execute("select finding from rdq.doctor() where subject = 'q'").fetchall()
+            )
+        costs[state] = touched.pages
         for finding in ("runner pod-sick fails", "seem to hang", "more than 1000 dead letters"):
             assert finding in said
         assert costs[state] < 20_000

@@ -36,11 +36,11 @@ def test_a_dry_run_does_not_look_up_the_task_of_each_dead_letter(db: Connection)
     db.execute(FILL)
     for order in ("free", "strict"):
         db.execute("update rdq.queue set lane_order = %s", [order])
-        before = pages.so_far(db)
-        [(matched, warnings)] = db.execute(
-            """select matched, warnings from rdq.preview_run('redrive', '{"queue": "q"}')"""
-        )
-        touched = pages.so_far(db) - before
+        with pages.counted(db) as count:
+            [(matched, warnings)] = db.execute(
+                """select matched, warnings from rdq.preview_run('redrive', '{"queue": "q"}')"""
+            )
+        touched = count.pages
         print(f"lane_order {order}: {touched} pages")
         assert touched <= MOST_PAGES
         assert matched == LETTERS

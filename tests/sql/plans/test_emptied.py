@@ -22,9 +22,9 @@ def test_each_task_costs_a_few_pages_when_the_dead_letters_were_all_archived(
         assert db.execute("select done from rdq.runs limit 1").fetchone() == (SIZE,)
 
     def pages_each(query: str) -> float:
-        before = pages.so_far(db)
-        db.execute(query)
-        return (pages.so_far(db) - before) / SIZE
+        with pages.counted(db) as touched:
+            db.execute(query)
+        return touched.pages / SIZE
 
     pages.stop_autovacuum(db)
     db.execute("select rdq.create_queue('q')")

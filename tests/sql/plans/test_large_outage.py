@@ -81,13 +81,13 @@ def _recovering(site: Site) -> Outage:
 def _load(site: Site, path: str) -> tuple[str, int]:
     """Return the words of a page, and the pages of the database that a new server reads for it."""
     timeout = Settings.statement_timeout if FULL else 60
-    before = pages.so_far(site.db)
+    before = pages.of_all_sessions(site.db)
     with site.serve("--statement-timeout", str(timeout), env=ENVIRONMENT) as console:
         ada, began = visitor(console, "operator", "inspector"), time.monotonic()
         shown = words(ada.get(path).raise_for_status())
         seconds = time.monotonic() - began
     # A session reports its pages at the latest when it ends.
     wait_until(lambda: not site.value(_SESSIONS, site.login))
-    touched = pages.so_far(site.db) - before
+    touched = pages.of_all_sessions(site.db) - before
     print(f"{seconds:5.1f} s, {touched:8} pages  {path}")
     return shown, touched

@@ -25,11 +25,12 @@ def test_attempt_6500_touches_as_few_pages_as_attempt_50(db: psycopg.Connection[
 
     def cost() -> int:
         """Return the pages of 32 attempts, after as many that are not counted."""
-        for _ in range(2):
-            before = pages.so_far(db)
-            for _ in range(32):
+        each = []
+        for _ in range(64):
+            with pages.counted(db) as touched:
                 assert db.execute(ATTEMPT).fetchall()
-        return pages.so_far(db) - before
+            each.append(touched.pages)
+        return sum(each[32:])
 
     early = cost()
     db.execute(LENGTHEN)

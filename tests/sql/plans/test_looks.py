@@ -216,9 +216,9 @@ def measure(db: psycopg.Connection[Any], state: str, queries: list[Look]) -> lis
     """Say which looks touch more pages than they may."""
     excess = []
     for look in queries:
-        before = pages.so_far(db)
-        rows = db.execute(look.query.encode()).fetchall()
-        touched = pages.so_far(db) - before
+        with pages.counted(db) as count:
+            rows = db.execute(look.query.encode()).fetchall()
+        touched = count.pages
         assert len(rows) == look.rows, look.query
         if touched > look.pages:
             excess.append(f"{look.query} {state}: {touched} > {look.pages}")

@@ -51,7 +51,6 @@ def test_calls_touch_a_bounded_number_of_pages_beside_a_crowd_of_dead_and_future
     db.execute("""select rdq.alter_queue('q', '{"give_up_after": null}')""")
     db.execute("select rdq.submit('q', 'h', 'x'::text) from generate_series(1, %s)", [2 * BATCH])
     warmed.claim_ahead(BATCH)  # passes the tickets that were moved
-    pages.so_far(db)
     ahead = warmed.claim_ahead(BATCH)
     assert ahead.rows == BATCH
     assert ahead.pages <= ahead.bound
@@ -67,8 +66,6 @@ def warm(caller: Caller, db: psycopg.Connection[Any]) -> None:
 
 def measure(warmed: Caller, connect: Connect, db: psycopg.Connection[Any]) -> dict[str, list[Cost]]:
     """Call everything: with old plans, and in a new session that has seen the catalogue."""
-    # What the idle session has touched is reported now, and not while another one is measured.
-    pages.so_far(db)
     new = Caller(connect())
     list(new.day(BATCH))
     days = {"old plans": list(warmed.day(BATCH)), "new plans": list(new.day(BATCH))}
@@ -78,9 +75,9 @@ def measure(warmed: Caller, connect: Connect, db: psycopg.Connection[Any]) -> di
             assert rows[call] == BATCH, (call, rows)
         assert rows["dlq_list"] == 100
     for status in ("PENDING", "IN_FLIGHT", "DEAD"):
-        before = pages.so_far(db)
-        after = "select max(page) from rdq.tasks('q', %(s)s, 10)"
-        query = f"select from rdq.tasks('q', %(s)s, 10, ({after}))"
-        assert db.execute(query, {"s": status}).rowcount == 10
-        assert pages.so_far(db) - before < 1_000, status
+        with pages.counted(db) as touched:
+            after = "select max(page) from rdq.tasks('q', %(s)s, 10)"
+            query = f"select from rdq.tasks('q', %(s)s, 10, ({after}))"
+            assert db.execute(query, {"s": status}).rowcount == 10
+        assert touched.pages < 1_000, status
     return days

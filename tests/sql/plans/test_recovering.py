@@ -32,8 +32,7 @@ def _costs(db: Connection, size: int) -> Costs:
     db.execute("vacuum analyze")
     costs: Costs = {}
     for name, call in [*_CALLS.items()] * 2:
-        before = pages.so_far(db)
-        with db.transaction(force_rollback=True):
+        with db.transaction(force_rollback=True), pages.counted(db) as touched:
             assert db.execute(call.encode(), [task_id]).fetchall()
-        costs[name] = pages.so_far(db) - before
+        costs[name] = touched.pages
     return costs

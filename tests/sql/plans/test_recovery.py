@@ -69,10 +69,11 @@ def ticks(db, name):
     costs, times = [], []
     for _ in range(60 if FULL else 7):
         db.execute("update rdq.probe_stream set probe_at = now(), paused_until = now()")
-        before, began = pages.so_far(db), time.perf_counter()
-        assert db.execute("select problems from rdq.tick()").fetchone() == (None,)
-        times.append(1000 * (time.perf_counter() - began))
-        costs.append(pages.so_far(db) - before)
+        with pages.counted(db) as touched:
+            began = time.perf_counter()
+            assert db.execute("select problems from rdq.tick()").fetchone() == (None,)
+            times.append(1000 * (time.perf_counter() - began))
+        costs.append(touched.pages)
         db.execute(_FAIL, [_DOWN, "q"])
     longest = ", ".join(f"{each:.0f}" for each in sorted(times)[-3:])
     print(f"{name}: median {median(times):.0f} ms, longest {longest} ms")

@@ -72,18 +72,19 @@ def _looks(db: Connection, size: int) -> Costs:
     assert [error_type for error_type, _ in groups] == ["ConnectError", "Rejected", "KeyError"]
     assert [count for _, count in groups] == [pytest.approx(size, rel=0.05), 30, 2]
     for query, most in PAGES.items():
-        before, began_at = pages.so_far(db), time.perf_counter()
-        db.execute(query.encode())
-        seconds, touched = time.perf_counter() - began_at, pages.so_far(db) - before
-        print(f"{seconds:6.3f} s, {touched:7} pages  {query}")
-        costs[query] = max(touched - 2 * size / TICKETS_IN_A_PAGE, 0)
+        with pages.counted(db) as touched:
+            began_at = time.perf_counter()
+            db.execute(query.encode())
+            seconds = time.perf_counter() - began_at
+        print(f"{seconds:6.3f} s, {touched.pages:7} pages  {query}")
+        costs[query] = max(touched.pages - 2 * size / TICKETS_IN_A_PAGE, 0)
         assert costs[query] <= most, query
     # A lane in which nothing waits is not searched for among the others.
     idle = "select rdq._lane_name(rdq._lane_id('q', 'idle')), rdq.lane_status('q', 'idle')"
     db.execute(idle)
-    before = pages.so_far(db)
-    db.execute(idle)
-    assert pages.so_far(db) - before < 200
+    with pages.counted(db) as touched:
+        db.execute(idle)
+    assert touched.pages < 200
     return costs
 
 
@@ -106,13 +107,14 @@ def _ticks(db: Connection, size: int) -> Costs:
     db.execute("analyze rdq.due, rdq.task, rdq.attempt")
     db.execute("begin; select rdq.tick(); rollback")
     for most in (20_000, 500):  # the second finds no notes
-        before, begin = pages.so_far(db), time.monotonic()
+        begin = time.monotonic()
         query = "explain (analyze, buffers, format json) select rdq.tick()"
-        [([explained],)] = db.execute(query).fetchall()
+        with pages.counted(db) as touched:
+            [([explained],)] = db.execute(query).fetchall()
         read = explained["Plan"]["Shared Hit Blocks"] + explained["Plan"]["Shared Read Blocks"]
         print(f"a tick: {read} pages, {time.monotonic() - begin:.3f} s")
         assert read < most
-        costs[f"below {most}"] = pages.so_far(db) - before
+        costs[f"below {most}"] = touched.pages
         while db.execute("select from rdq.outcome limit 1").fetchall():
             db.execute("select rdq.tick()")
     told = db.execute("""select convert_from(payload, 'UTF8')::jsonb ->> 'error_type'

@@ -60,9 +60,9 @@ def day(db: psycopg.Connection[Any]) -> dict[str, int]:
     costs = {}
 
     def call(name: str, query: str, *parameters: object) -> list[tuple[Any, ...]]:
-        before = pages.so_far(db)
-        rows = db.execute(query.encode(), parameters).fetchall()
-        costs[name] = pages.so_far(db) - before
+        with pages.counted(db) as touched:
+            rows = db.execute(query.encode(), parameters).fetchall()
+        costs[name] = touched.pages
         return rows
 
     def take(name: str, body: bytes, more: list[dict[str, object]]) -> set[str]:
@@ -123,9 +123,9 @@ def test_a_source_that_recovers_reads_only_the_ended_trips_that_its_letters_foll
             for n in range(BATCH)
         ]
         query = "select outcome from rdq.take_in('source', %s, %s, %s)"
-        before = pages.so_far(db)
-        outcomes = {*db.execute(query, [Jsonb(letters), [b"x"] * BATCH, [b""] * BATCH])}
-        cost = pages.so_far(db) - before
+        with pages.counted(db) as touched:
+            outcomes = {*db.execute(query, [Jsonb(letters), [b"x"] * BATCH, [b""] * BATCH])}
+        cost = touched.pages
         assert outcomes == {(outcome,)}
         assert db.execute("select from rdq.task where headers ? 'rdq_round'").rowcount == rounds
         db.execute("select rdq.purge(task_id) from rdq.dead")

@@ -78,13 +78,14 @@ def _looks(db: Connection, size: int) -> Costs:
     for state in ("without statistics", "with them"):
         db.execute(AGAIN)
         for query, (expected, most_pages) in LOOKS.items():
-            before, began = pages.so_far(db), time.monotonic()
-            [(answer,)] = db.execute(query.encode())
-            seconds, touched = time.monotonic() - began, pages.so_far(db) - before
-            print(f"{touched} pages, {seconds:.3f} s: {query}")
+            with pages.counted(db) as touched:
+                began = time.monotonic()
+                [(answer,)] = db.execute(query.encode())
+                seconds = time.monotonic() - began
+            print(f"{touched.pages} pages, {seconds:.3f} s: {query}")
             assert answer == expected
-            assert touched <= most_pages
-            costs[f"{query} {state}"] = touched
+            assert touched.pages <= most_pages
+            costs[f"{query} {state}"] = touched.pages
         db.execute("analyze")
     told = "select count(*) from rdq.task where headers ->> 'rdq.event' = 'cause_over'"
     assert db.execute(told).fetchone() == (2,)

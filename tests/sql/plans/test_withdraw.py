@@ -29,6 +29,6 @@ def test_a_withdrawal_reads_neither_other_letters_nor_the_audit(db, is_analyzed)
     db.execute("vacuum analyze" if is_analyzed else "vacuum")
     for error in (None, '{"class": "TRANSIENT"}'):
         db.execute(SUBMIT, [error])
-        before = pages.so_far(db)
-        assert db.execute("select * from rdq.withdraw('q', 'k')").fetchall() == [(1, 0)]
-        assert pages.so_far(db) - before < MOST_PAGES
+        with pages.counted(db) as touched:
+            assert db.execute("select * from rdq.withdraw('q', 'k')").fetchall() == [(1, 0)]
+        assert touched.pages < MOST_PAGES

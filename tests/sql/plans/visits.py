@@ -119,7 +119,7 @@ def so_far(api: Api) -> int:
     wait_until(lambda: not api.site.value(end, api.site.login))
     with api.client() as client:
         wait_until(lambda: client.get("/readyz").is_success)
-    return pages.so_far(api.site.db)
+    return pages.of_all_sessions(api.site.db)
 
 
 def _check_updates(api: Api) -> None:

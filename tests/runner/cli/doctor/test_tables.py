@@ -188,6 +188,6 @@ def test_turns_and_gates_are_bloated_only_beyond_their_fillfactor(db: Connection
 def touched(filler: Connection, session: Connection) -> int:
     """Return how many pages of rdq's tables the doctor touches in the session."""
     flush(filler)
-    before = pages.so_far(session)
-    found(session)
-    return pages.so_far(session) - before
+    with pages.counted(session) as count:
+        found(session)
+    return count.pages
