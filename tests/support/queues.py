@@ -79,12 +79,15 @@ class Queue:
         assert row
         return int(row[0])
 
-    def wait_for_outcomes(self, outcome: str, *task_ids: UUID) -> None:
+    def wait_for_outcomes(
+        self, outcome: str, *task_ids: UUID, seconds: float = LONGEST_SECONDS
+    ) -> None:
         """Wait until the first attempt of each task has ended with this outcome.
 
         The retry follows within milliseconds, so it may be seen here too.
         """
-        wait_until(lambda: all(self.outcomes(task_id)[:1] == [outcome] for task_id in task_ids))
+        wait_until(lambda: all(map(self.outcomes, task_ids)), seconds)
+        assert [self.outcomes(task_id)[0] for task_id in task_ids] == [outcome] * len(task_ids)
 
     def wait_for_late_report(self, task_id: UUID, seconds: float = LONGEST_SECONDS) -> None:
         """Wait for a late report of the first attempt."""

@@ -109,9 +109,9 @@ class Hold(NamedTuple):
         """The task's payload."""
         return {"file": str(self.file), "began": str(self.began)}
 
-    def wait_until_begun(self) -> None:
+    def wait_until_begun(self, seconds: float = LONGEST_SECONDS) -> None:
         """Wait until the handler runs."""
-        wait_until(self.began.exists)
+        wait_until(self.began.exists, seconds)
         self.began.unlink()
 
     def end(self) -> None:

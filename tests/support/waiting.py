@@ -5,11 +5,18 @@ import time
 from collections.abc import Callable
 from typing import TypeVar
 
+from rdq_runner.tuning import DEFAULTS
+
 Result = TypeVar("Result")
 
 LONGEST_SECONDS = 30.0
 """For what comes at once, or never: a busy machine takes this long to start a process."""
 
+RECLAIM_SECONDS = 10.0 + DEFAULTS.recovery_seconds + LONGEST_SECONDS
+"""For what follows when a runner has reclaimed a lease of up to ten seconds.
+
+A runner takes an answer that needs a second for an outage, and spares expired leases after it.
+"""
 
 FULL = bool(os.environ.get("RDQ_TEST_FULL"))
 """Whether the machine is idle, so that a test may also check how fast something is."""

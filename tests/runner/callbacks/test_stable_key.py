@@ -6,7 +6,7 @@ from pathlib import Path
 from tests.runner.callbacks.conftest import Callbacks, Receive
 from tests.runner.callbacks.receivers import answer, in_turn
 from tests.support.runners import RunnerProcess
-from tests.support.waiting import wait_until
+from tests.support.waiting import RECLAIM_SECONDS, wait_until
 
 
 def test_the_idempotency_key_survives_a_killed_runner_a_retry_and_a_redrive(
@@ -35,7 +35,7 @@ def test_the_idempotency_key_survives_a_killed_runner_a_retry_and_a_redrive(
         first.kill()
         queue.alter(lease="1 minute")
         run()
-        queue.wait_for("DEAD", task)
+        queue.wait_for("DEAD", task, seconds=RECLAIM_SECONDS)
         queue.redrive_as_it_is(task)
         queue.wait_for("SUCCEEDED", task)
     assert queue.outcomes(task) == ["LEASE_EXPIRED", "FAILED", "FAILED", "SUCCEEDED"]

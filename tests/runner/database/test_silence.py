@@ -25,7 +25,7 @@ from tests.support.logs import events
 from tests.support.networks import Network
 from tests.support.queues import Queue
 from tests.support.runners import Hold, Start
-from tests.support.waiting import FULL, LONGEST_SECONDS, wait_until
+from tests.support.waiting import FULL, LONGEST_SECONDS, RECLAIM_SECONDS, wait_until
 from tools.postgres import Server
 
 PATIENCE = 1.0 if FULL else 2.0
@@ -226,7 +226,7 @@ def test_a_transaction_in_a_silence_ends_after_its_lease(
     network.forget()
     network.restore()
     # There is one slot, so the retry can run only after the statement has ended.
-    queue.wait_for("SUCCEEDED", task)
+    queue.wait_for("SUCCEEDED", task, seconds=RECLAIM_SECONDS)
     assert queue.outcomes(task)[1:] == ["SUCCEEDED"]
     assert queue.db.execute("select task_id from trace").fetchall() == [(task,)]
 

@@ -118,12 +118,16 @@ def test_a_thread_gives_up_its_slot_but_keeps_its_lane_until_it_ends(
 def test_a_handler_that_heeds_the_cancel_has_the_grace_period_to_clean_up(
     queue: Queue, start: Start
 ) -> None:
+    began = threading.Event()
+
     async def act(task: Task) -> None:
+        began.set()
         await task.until_cancelled()
         await asyncio.sleep(0.5)
 
     start(handlers=registered(act), grace=60)
-    queue.wait_for("IN_FLIGHT", task := queue.submit("act"))
+    task = queue.submit("act")
+    wait_until(began.is_set)
     cancel(queue, task)
     queue.wait_for_late_report(task)
     assert queue.history(task)[0].late_outcome == "SUCCEEDED"

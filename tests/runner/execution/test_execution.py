@@ -13,7 +13,7 @@ from tests.runner.ordeals import KINDS, handlers
 from tests.support.logs import events
 from tests.support.queues import Queue
 from tests.support.runners import Run, Start
-from tests.support.waiting import wait_until
+from tests.support.waiting import RECLAIM_SECONDS, wait_until
 
 RAISED = {
     "transient": ("rdq_runner.Transient", "TRANSIENT"),
@@ -175,7 +175,7 @@ def test_a_transaction_that_ends_the_runner_costs_an_attempt_and_has_no_effect(
     assert run(*options).ended() == 7
     queue.alter(lease="1 minute")
     run(*options)
-    queue.wait_for_outcomes("LEASE_EXPIRED", task)
+    queue.wait_for_outcomes("LEASE_EXPIRED", task, seconds=RECLAIM_SECONDS)
     assert traces(queue, task) == 0
     check_that_it_still_works(queue, kind)
 

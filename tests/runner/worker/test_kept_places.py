@@ -22,17 +22,19 @@ def test_the_next_task_starts_when_a_stubborn_handler_has_ended(
     queue: Queue, start: Start, ending: str
 ) -> None:
     queue.alter(lane_max_running=1, lease="1 hour", max_attempts=1)
-    stubborn, following = (submit(queue.db, "q", "act", n, lane="a") for n in range(2))
-    may_end = threading.Event()
+    stubborn, following = (submit(queue.db, "q", name, 1, lane="a") for name in ("act", "follow"))
+    has_begun, may_end = threading.Event(), threading.Event()
 
     def act(task: Task) -> None:
-        if task.id == stubborn:
-            may_end.wait(60)
+        has_begun.set()
+        may_end.wait(60)
 
-    start(handlers=registered(act, timeout=0.5 if ending == "timeout" else 60))
+    handlers = registered(act, timeout=0.5 if ending == "timeout" else 60)
+    handlers.handler("follow")(lambda task: None)
+    start(handlers=handlers)
     try:
         if ending == "cancel":
-            queue.wait_for("IN_FLIGHT", stubborn)
+            wait_until(has_begun.is_set)
             queue.db.execute("select rdq.cancel(%s)", [stubborn])
         queue.wait_for("DEAD", stubborn)
         assert not queue.db.execute("select * from rdq.claim('{q}', 'other')").fetchall()

@@ -10,7 +10,7 @@ from rdq_runner.database.rows import Claim
 from rdq_runner.tasks.leases import Leases
 from tests.support.queues import Queue
 from tests.support.runners import Hold, Run, Start
-from tests.support.waiting import wait_until
+from tests.support.waiting import RECLAIM_SECONDS, wait_until
 
 
 @pytest.mark.slow
@@ -59,7 +59,7 @@ def test_a_task_of_a_killed_runner_is_taken_up_by_another(
     victim.kill()
     queue.alter(lease="1 minute")
     run("--name", "heir", "--poll-interval", "0.2")
-    hold.wait_until_begun()
+    hold.wait_until_begun(RECLAIM_SECONDS)
     hold.end()
     queue.wait_for("SUCCEEDED", task)
     assert queue.outcomes(task) == ["LEASE_EXPIRED", "SUCCEEDED"]
@@ -79,7 +79,7 @@ def test_after_a_redrive_a_killed_runner_leaves_one_more_attempt(
     first.kill()
     queue.alter(lease="1 minute")
     run("--poll-interval", "0.2")
-    hold.wait_until_begun()
+    hold.wait_until_begun(RECLAIM_SECONDS)
     hold.end()
     queue.wait_for("SUCCEEDED", task)
     assert queue.outcomes(task) == ["FAILED", "LEASE_EXPIRED", "SUCCEEDED"]
@@ -91,9 +91,9 @@ def test_a_task_that_kills_its_process_is_dead_when_its_budget_is_spent(
     queue.alter(lease="5 seconds", max_attempts=3)
     task = queue.submit("vanish")
     for _ in range(3):
-        assert run("--poll-interval", "0.2").ended() == 9
+        assert run("--poll-interval", "0.2").ended(RECLAIM_SECONDS) == 9
     run("--poll-interval", "0.2")
-    queue.wait_for("DEAD", task)
+    queue.wait_for("DEAD", task, seconds=RECLAIM_SECONDS)
     assert queue.task(task).dead_reason == "VANISHED"
     assert queue.outcomes(task) == ["LEASE_EXPIRED"] * 3
 
@@ -108,7 +108,7 @@ def test_the_neighbour_of_a_task_that_kills_its_process_succeeds_later(
     queue.alter(lease="1 minute")
     hold.end()
     run("--poll-interval", "0.2")
-    queue.wait_for("SUCCEEDED", task, neighbour)
+    queue.wait_for("SUCCEEDED", task, neighbour, seconds=RECLAIM_SECONDS)
     for task_id in (task, neighbour):
         assert queue.outcomes(task_id) == ["LEASE_EXPIRED", "SUCCEEDED"]
 

@@ -21,7 +21,7 @@ from tests.runner.outages import KINDS, TASKS, Outage, work_through
 from tests.support.networks import Network
 from tests.support.queues import Queue
 from tests.support.runners import Start
-from tests.support.waiting import wait_until
+from tests.support.waiting import RECLAIM_SECONDS, wait_until
 from tools.postgres import Server
 
 GRACE_SECONDS = DEFAULTS.recovery_seconds
@@ -52,7 +52,7 @@ def test_leases_of_others_are_reclaimed_only_after_the_grace_period(
         after = queue.submit("ok")
         queue.wait_for("SUCCEEDED", after)
         assert queue.outcomes(lost) == []
-        queue.wait_for("SUCCEEDED", lost)
+        queue.wait_for("SUCCEEDED", lost, seconds=RECLAIM_SECONDS)
         assert time.monotonic() - restored_at > 9
         assert queue.outcomes(lost) == ["LEASE_EXPIRED", "SUCCEEDED"]
 
@@ -292,7 +292,7 @@ def test_after_an_outage_a_runner_reports_and_renews_before_it_claims(
 
     with psycopg.connect(own_server.dsn(), autocommit=True) as db:
         queue = Queue(db)
-        queue.alter(lease="1 second")
+        queue.alter(lease="6 seconds")
         first, second = (queue.submit("hold", end=end) for end in ends)
         runner = Runner(own_server.dsn(), queues=["q"], handlers=own, poll_interval=0.1)
         with runner:

@@ -4,6 +4,7 @@ from rdq_runner.tuning import Tuning
 from tests.support.behaviours import old
 from tests.support.queues import Queue
 from tests.support.runners import Run, Start
+from tests.support.waiting import RECLAIM_SECONDS
 
 
 def test_a_task_without_a_handler_here_is_left_to_another_runner(queue: Queue, run: Run) -> None:
@@ -43,7 +44,7 @@ def test_a_runner_reclaims_tasks_that_it_has_no_handler_for(queue: Queue, start:
     late = queue.submit("ok")
     queue.db.execute("update rdq.due set give_up_at = now() where task_id = %s", [late])
     start(handlers=old, tuning=Tuning(tick_seconds=0.1))
-    queue.wait_for_outcomes("LEASE_EXPIRED", vanished)
+    queue.wait_for_outcomes("LEASE_EXPIRED", vanished, seconds=RECLAIM_SECONDS)
     row = queue.task(vanished)
     assert (row.status, row.attempt_count, row.dead_reason) == ("PENDING", 1, None)
     queue.wait_for("DEAD", late)

@@ -121,7 +121,8 @@ def test_a_shutdown_gives_back_what_finds_no_slot_at_no_cost(backlog, grace):
 
 
 def test_no_task_starts_after_its_cancel_was_heard(backlog):
-    runner, _, waiting = backlog.stall(*SHORT_LEASE)
+    # A heartbeat hears of it, but no lease may end meanwhile.
+    runner, _, waiting = backlog.stall("--lease", "12")
     cancelled = {*sorted(waiting)[::3]}
     backlog.rows("select rdq.cancel(id) from unnest(%s::uuid[]) id", [*cancelled])
     wait_until(lambda: sum(e["event"] == "lease lost" for e in runner.events) >= len(cancelled))

@@ -6,6 +6,7 @@ from psycopg import Rollback
 from psycopg.types.json import Jsonb
 
 from tests.sql.races.sessions import Session, refused
+from tests.support.waiting import PATIENT_FUNCTIONS
 
 DIE = """
 select rdq.report(
@@ -89,7 +90,8 @@ def test_a_start_holds_up_no_producer_no_worker_and_no_other_queue(
 ) -> None:
     first.execute("select rdq.create_queue('r')")
     seen, other = look(first, 30), look(first, 30, "r")
-    second.execute("set statement_timeout = '4s'")
+    first.connection.execute(PATIENT_FUNCTIONS)  # so that a wait ends in an error, however late
+    second.execute("set statement_timeout = '20s'")
     with first.transaction():
         start(first, "redrive", seen)
         second.submit()
