@@ -10,8 +10,7 @@ import psycopg
 from psycopg import sql
 from psycopg.conninfo import make_conninfo
 
-from rdq_runner.schema.migrate import migrate
-from tools.template import OWNER, acting_as_owner
+from tools.template import OWNER
 
 # A call has these unless it sets its own. A single session waits for no lock but that of a vacuum.
 SETTINGS: Final = {
@@ -53,7 +52,7 @@ create function public._queue(text) returns text language sql return 'shadow';
 
 
 def create(server: psycopg.Connection[Any], server_dsn: str, name: str) -> str:
-    """Create it, with the schema; return a superuser's DSN of it."""
+    """Create it, without the schema; return a superuser's DSN of it."""
     has_icu = server.execute("select 1 from pg_collation where collname = 'und-x-icu'").fetchone()
     locale = _TURKISH if has_icu else _BYTES
     database = sql.Identifier(name)
@@ -64,7 +63,6 @@ def create(server: psycopg.Connection[Any], server_dsn: str, name: str) -> str:
     )
     configure(server, name)
     dsn = make_conninfo(server_dsn, dbname=name)
-    migrate(acting_as_owner(dsn))
     with psycopg.connect(dsn, autocommit=True) as connection:
         connection.execute(_SHADOWS)
     return dsn

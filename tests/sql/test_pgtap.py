@@ -1,11 +1,13 @@
 """The pgTAP files below pgtap_tests/, in a usual database and in a hostile one.
 
-Each file rolls back what it does, so they share the database.
+Each file rolls back what it does, so they share the database. Its clock does not follow real time:
+see pgtap_tests/helpers/clock.psql.
 """
 
 import os
 import re
 import subprocess
+from datetime import timedelta
 from pathlib import Path
 from uuid import uuid4
 
@@ -13,18 +15,38 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
+from rdq_runner.schema.migrate import migrate
 from tools import hostile, pgtap
 from tools.postgres import embedded_binaries
-from tools.template import clone, drop
+from tools.template import OWNER, acting_as_owner, drop
 
 ROOT = Path(__file__).parents[2]
 PSQL = ("--no-psqlrc", "--no-align", "--tuples-only", "--quiet", "--set=ON_ERROR_STOP=1")
 # Jitter and the order of queues are drawn. With a seed, a file judges the same draws every time.
 SEED = "--command=select setseed(0)"
+CLOCK = ROOT / "pgtap_tests/helpers/clock.psql"
+STOP_THE_CLOCK = "--command=select clock.stop()"
 BLOATED = """
 select oid::regclass::text from pg_class
 where relnamespace = 'rdq'::regnamespace and relkind = 'r' and pg_total_relation_size(oid) > 500000
 """
+DEFINITIONS = """
+select pg_get_functiondef(oid) from pg_proc
+where pronamespace = 'rdq'::regnamespace and prokind <> 'a'
+union all select definition from pg_views where schemaname = 'rdq'
+union all select column_default from information_schema.columns where table_schema = 'rdq'
+order by 1
+"""
+VOLATILITIES = """
+select proname, provolatile from pg_proc
+where proname ~ '^(now|(clock|statement|transaction)_timestamp|pg_postmaster_start_time)$'
+order by 1
+"""
+# PostgreSQL answers these without a function that could be replaced.
+REAL_TIME = re.compile(
+    r"\b(current_(date|time|timestamp)|localtime|localtimestamp|timeofday)\b|\breal_\w+\(\)",
+    re.IGNORECASE,
+)
 
 
 def pytest_generate_tests(metafunc):
@@ -47,12 +69,21 @@ def without_autovacuum(dsn):
     return dsn
 
 
+def install(dsn):
+    """Install the clock first, since views, defaults and some functions keep the one they find."""
+    with psycopg.connect(dsn) as db:
+        db.execute(CLOCK.read_bytes())
+    migrate(acting_as_owner(dsn))
+    pgtap.install(dsn)
+    return without_autovacuum(dsn)
+
+
 @pytest.fixture(scope="session")
 def usual_database(server, server_dsn):
-    clone(server, name := f"rdq_pgtap_{uuid4().hex}")
+    name = f"rdq_pgtap_{uuid4().hex}"
+    server.execute(f"create database {name} owner {OWNER} template template0")
     try:
-        pgtap.install(dsn := make_conninfo(server_dsn, dbname=name))
-        yield without_autovacuum(dsn)
+        yield install(make_conninfo(server_dsn, dbname=name))
     finally:
         drop(server, name)
 
@@ -61,8 +92,7 @@ def usual_database(server, server_dsn):
 def hostile_database(server, server_dsn):
     name = f"rdq_hostile_{uuid4().hex}"
     try:
-        pgtap.install(dsn := hostile.create(server, server_dsn, name))
-        yield without_autovacuum(dsn)
+        yield install(hostile.create(server, server_dsn, name))
     finally:
         drop(server, name)
 
@@ -70,7 +100,7 @@ def hostile_database(server, server_dsn):
 def prove(dsn, file):
     """Fail unless psql succeeds, and prints one plan and as many good results as it announces."""
     done = subprocess.run(
-        [embedded_binaries() / "psql", *PSQL, SEED, f"--dbname={dsn}", f"--file={file}"],
+        [embedded_binaries() / "psql", *PSQL, SEED, STOP_THE_CLOCK, f"--file={file}", dsn],
         cwd=ROOT,
         env={**os.environ, "PGOPTIONS": "-c search_path=tap,pg_catalog,public"},
         stdin=subprocess.DEVNULL,
@@ -124,3 +154,31 @@ def test_a_file_that_falls_short_does_not_pass(usual_database, tmp_path, script,
     (path := tmp_path / "test.sql").write_text(f"begin; {script} rollback;")
     with pytest.raises(outcome.Exception):
         prove(usual_database, path)
+
+
+def test_the_clock_leaves_rdq_as_it_is_installed_everywhere(usual_database, db):
+    with psycopg.connect(usual_database) as clocked:
+        for query in (DEFINITIONS, VOLATILITIES):
+            assert clocked.execute(query).fetchall() == db.execute(query).fetchall() != []
+
+
+def test_the_clock_tells_the_same_times_however_long_a_session_takes(usual_database):
+    def times(pause):
+        with psycopg.connect(usual_database, autocommit=True) as db:
+            db.execute("select clock.stop()")
+            db.execute("begin read only")
+            ask = "select now(), statement_timestamp(), clock_timestamp(), clock_timestamp()"
+            first = db.execute(ask).fetchone()
+            db.execute("select pg_sleep(%s), clock.advance('1 hour')", [pause])
+            return first, db.execute(ask).fetchone()
+
+    first, second = times(0)
+    assert times(0.05) == (first, second)
+    assert first[0] < first[1] < first[2] < first[3]
+    assert second[0] == first[0]
+    assert timedelta(hours=1) < second[1] - first[3] < timedelta(hours=1, milliseconds=3)
+
+
+def test_neither_rdq_nor_a_pgtap_file_reads_the_time_past_the_clock():
+    files = {*ROOT.glob("sql/**/*.sql"), *ROOT.glob("pgtap_tests/**/*.*sql")} - {CLOCK}
+    assert not [file for file in files if REAL_TIME.search(file.read_text(encoding="utf-8"))]

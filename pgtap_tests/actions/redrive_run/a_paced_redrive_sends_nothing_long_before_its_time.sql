@@ -4,7 +4,6 @@ begin;
 select plan(11);
 
 select rdq.create_queue('q');
--- One in four seconds: a slow machine has that time to come from one statement to the next.
 select pg_temp.write_dead('q', 16);
 select * from rdq.start_run('redrive', '{"queue": "q"}', '{"per_second": 0.25, "slow_start": false}') \gset
 select is(array[:'state', :'matched', :'done'], '{RUNNING,16,3}', 'what is due within ten seconds is sent');

@@ -30,7 +30,7 @@ from (
 ) c (call, members)
 cross join lateral (select m.key, jsonb_array_elements(m.value) from jsonb_each(c.members) m) w (key, value);
 
-select plan(count(*)::integer + 9) from wrong;
+select plan(count(*)::integer + 10) from wrong;
 
 select alike(concat_ws(' ', e.code, e.message), format('RD002 %%%s%%', w.key), format('%s: %s in%s', w.key, w.value, w.call))
 from wrong w
@@ -50,9 +50,9 @@ select is((select a.message from held h join rdq.attempt a using (task_id)), '{"
 select is(
   array(
     select (select count(*) from rdq.dlq_list(jsonb_build_object('since', t)))
-    from unnest(array['2020-01-31', '2020/01/31 9:00', '20200131', 'Fri, 31 Jan 2020 09:00:00 GMT', 'yesterday', '-infinity', '2999-01-31T09:00Z']) t
+    from unnest(array['2020-01-31', '2020/01/31 9:00', '20200131', 'Fri, 31 Jan 2020 09:00:00 GMT', '-infinity', '2999-01-31T09:00Z']) t
   ),
-  '{9,9,9,9,9,9,0}', 'a time that can only mean one thing is read');
+  '{9,9,9,9,9,0}', 'a time that can only mean one thing is read');
 select is(matched, 9::bigint, 'so is a boolean in quotes')
 from rdq.preview_run('redrive', '{"queue": "q", "states": ["dead"]}', '{"slow_start": "true", "seen_count": "9"}');
 
@@ -72,6 +72,10 @@ select from rdq.start_run('redrive', '{"queue": "q"}', '{"spread": "1 month", "s
 select is(:in_words, 5400, 'a spread is a duration');
 select is(:in_seconds, 90, 'or seconds');
 select is(round(matched / per_second)::integer, 30 * 86400, 'or an interval, however the session writes it') from rdq.run;
+
+-- PostgreSQL reads these two words by its own clock.
+update rdq.dead set dead_at = 'today';
+select is(count(*), 9::bigint, 'and a time in a word') from rdq.dlq_list('{"since": "yesterday"}');
 
 select * from finish();
 rollback;

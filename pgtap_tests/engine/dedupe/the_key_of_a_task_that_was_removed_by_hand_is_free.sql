@@ -6,7 +6,8 @@ select rdq.submit('q', 'h', 'x', dedupe_key => 'k') as removed \gset
 delete from rdq.due;
 delete from rdq.task;
 
-set local statement_timeout = '5s';
+-- Only so that a submit that loops for ever is ended.
+set local statement_timeout = '2min';
 select rdq.submit('q', 'h', 'y', dedupe_key => 'k') as id \gset
 select isnt(:'id'::uuid, :'removed'::uuid, 'a submit of the key is a new task');
 select is((select task_id from rdq.dedupe), :'id'::uuid, 'which has the key');

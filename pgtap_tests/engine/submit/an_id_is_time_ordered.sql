@@ -3,7 +3,7 @@ select plan(3);
 
 select rdq.create_queue('q');
 create temporary table given as
-select i.number, rdq.submit('q', 'h', 'x') as id, pg_sleep(0.002)::text from generate_series(1, 20) i (number);
+select i.number, rdq.submit('q', 'h', 'x') as id, clock.advance('2 ms')::text from generate_series(1, 20) i (number);
 
 select ok(bool_and(substr(g.id::text, 15, 1) = '7' and substr(g.id::text, 20, 1) in ('8', '9', 'a', 'b')), 'version 7')
 from given g;

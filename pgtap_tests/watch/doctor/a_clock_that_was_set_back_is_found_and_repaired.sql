@@ -48,9 +48,9 @@ select is(a.affected, 6::bigint, 'the repair is audited') from rdq.audit a where
 select rdq.alter_queue('r', '{"breaker": {"sample": 2, "cooldown": "10 minutes"}, "lane_per_second": 1000, "lane_burst": 10}');
 select pg_temp.put('x', 3, 'r'), pg_temp.start(3, 'r'), pg_temp.fail('x1 x2 x3'), pg_temp.pass('-8 hours'), pg_temp.put('x', 1, 'r');
 select alike(pg_temp.warning('r'), '%breakers%', 'a breaker that opened in the future is found');
+-- The first claim only brings the rate back.
 select rdq.correct_times('r'), pg_temp.start(1, 'r'), pg_temp.pass('1 second');
 select pg_temp.drain(100, 'r');
-select pg_temp.report('x1 x2 x3 x4'), pg_temp.drain(100, 'r');
 select is(count(*), 0::bigint, 'it closes, because failures in the future do not count') from rdq.due d where d.queue = 'r';
 
 -- A backlog from before, whose lane has run once while the clock was ahead.
