@@ -84,6 +84,15 @@ def server(server_dsn: str) -> Iterator[Connection]:
 
 
 @pytest.fixture(scope="session")
+def past_restart_grace(server: Connection) -> None:
+    """For tests that move a lease into the past, and expect it to be reclaimed.
+
+    For 15 seconds after the server has started, rdq spares every lease from before the start.
+    """
+    server.execute("select pg_sleep_until(pg_postmaster_start_time() + interval '15 seconds')")
+
+
+@pytest.fixture(scope="session")
 def database_pool(server: Connection, server_dsn: str) -> Iterator[Pool]:
     with closing(Pool(server, server_dsn)) as pool:
         yield pool

@@ -27,12 +27,6 @@ def ensure_template(server_dsn: str) -> None:
         if _comment(server) != contents:
             _create_template(server, server_dsn)
             _execute(server, "comment on database {template} is {comment}", comment=contents)
-        # Until then leases that tests move into the past count as those of before its start.
-        # Collecting the tests takes most of this time.
-        server.execute(
-            "select pg_sleep(greatest(0, extract(epoch from"
-            " pg_postmaster_start_time() + interval '15 seconds' - clock_timestamp())))"
-        )
 
 
 def clone(server: psycopg.Connection[Any], name: str) -> None:

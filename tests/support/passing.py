@@ -11,7 +11,7 @@ FUNCTION = (ROOT / "pgtap_tests/helpers/time.psql").read_text(encoding="utf-8")
 
 
 def let_pass(connection: psycopg.Connection[Any], span: timedelta) -> None:
-    """Move every stored time back."""
+    """Move every stored time back. To end leases so, use the fixture `past_restart_grace`."""
     # Creating the function makes other sessions plan their queries anew, so it is done once.
     if connection.execute("select to_regproc('pg_temp.pass')").fetchone() == (None,):
         connection.execute(FUNCTION.encode())

@@ -15,6 +15,8 @@ from tests.support.invariants import assert_conserved
 from tests.support.passing import let_pass
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.usefixtures("past_restart_grace")
+
 SETUP = """
 select rdq.create_queue('q', '{"backoff_base": 0, "jitter": 0}');
 create schema jobs;

@@ -19,6 +19,8 @@ from psycopg.types.json import Jsonb
 from tests.support.invariants import assert_conserved
 from tests.support.passing import let_pass
 
+pytestmark = pytest.mark.usefixtures("past_restart_grace")
+
 KEYS = "abcd"
 MOVES_BEFORE, MOVES_DURING = 25, 15
 OUTAGE = {"type": "http.503", "class": "TRANSIENT"}

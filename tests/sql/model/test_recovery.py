@@ -18,6 +18,8 @@ from psycopg.types.json import Jsonb
 from tests.support.invariants import assert_conserved
 from tests.support.passing import let_pass
 
+pytestmark = pytest.mark.usefixtures("past_restart_grace")
+
 WITHIN = 6 * 3600
 QUEUES = {
     "plain": {},

@@ -14,6 +14,8 @@ from tests.sql.model.profile import ASKED, run
 from tests.sql.model.workers import Workers
 from tests.support.marks import thorough
 
+pytestmark = pytest.mark.usefixtures("past_restart_grace")
+
 
 @pytest.mark.slow
 @pytest.mark.timeout(600 + ASKED)  # hypothesis makes a failing sequence shorter for minutes

@@ -7,6 +7,8 @@ import pytest
 
 from tests.support.passing import let_pass
 
+pytestmark = pytest.mark.usefixtures("past_restart_grace")
+
 
 @pytest.fixture
 def letters(first):

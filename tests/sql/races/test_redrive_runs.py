@@ -107,6 +107,7 @@ def test_of_bulk_single_and_double_redrives_at_once_each_dead_letter_gets_one(
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("past_restart_grace")
 def test_a_redrive_whose_runners_are_killed_half_way_is_carried_on_by_another(
     first: Session, run: Run
 ) -> None:

@@ -12,6 +12,8 @@ import pytest
 
 from tests.support.passing import let_pass
 
+pytestmark = pytest.mark.usefixtures("past_restart_grace")
+
 KEYS = "abcdef"
 PRODUCERS, WORKERS, TRANSACTIONS = 3, 2, 60
 PATIENCE_SECONDS = 60
