@@ -1,6 +1,7 @@
 """Keeps the runner's row in ``rdq.runners`` up to date, for people and monitoring.
 
-No decision about a task depends on this row.
+Tasks are claimed and reported without this row. It only lets the database slow a runner that keeps
+failing, and tells it how many tasks ran together in a crash.
 """
 
 import logging
