@@ -39,6 +39,8 @@ WITH_AN_ERASURE = [
     for name in ("tick", "upkeep", "resume_recovery", "drop_queue", "erase_many")
 ]
 """These lock the incidents of their queue, and an erasure with terms those of every queue."""
+BOUND_BY_THE_CALLER = {"withdraw"}
+"""Two of one key take turns, like two updates of a row, within the caller's own lock_timeout."""
 
 SETTINGS = '{"backoff_base": 0, "jitter": 0, "lease": "1 hour", "lane_order": "strict"}'
 SETUP = """
@@ -406,7 +408,8 @@ def test_nobody_waits_without_bound_for_a_call_that_is_left_open(
             for other, statement in STATEMENTS.items():
                 # What names nothing of a queue is the same call for both.
                 for queue in queues if "%(" in statement else ["other"]:
-                    outcome, seconds = attempt(db, other, queues[queue])
+                    takes_turns = other in BOUND_BY_THE_CALLER and other in names
+                    outcome, seconds = attempt(db, other, queues[queue], is_bounded=takes_turns)
                     here = queue == "q" or other in OF_ANY_QUEUE
                     here |= other in ("erase_many", "drop_queue") and (
                         {*names, other} in WITH_AN_ERASURE
@@ -435,12 +438,18 @@ def only_reads(
     return not stronger
 
 
-def attempt(db: psycopg.Connection[Any], name: str, ids: Ids) -> tuple[str, float]:
-    """Call a function, and undo it; return ok or the SQLSTATE, and how many seconds it took."""
+def attempt(
+    db: psycopg.Connection[Any], name: str, ids: Ids, *, is_bounded: bool = False
+) -> tuple[str, float]:
+    """Call a function, and undo it; return ok or the SQLSTATE, and how many seconds it took.
+
+    :param is_bounded: the caller sets a lock_timeout of its own.
+    """
+    begin = f"begin; set local lock_timeout = '{BOUND}'" if is_bounded else "begin"
     began_at = time.monotonic()
     outcome = "ok"
     try:
-        psycopg.ClientCursor(db).execute(f"begin; {STATEMENTS[name]}; rollback".encode(), ids)
+        psycopg.ClientCursor(db).execute(f"{begin}; {STATEMENTS[name]}; rollback".encode(), ids)
     except psycopg.Error as error:
         outcome = str(error.sqlstate)
         db.rollback()
