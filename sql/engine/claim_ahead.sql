@@ -81,7 +81,7 @@ begin
   return query
   -- 2. Lock an even portion of each queue's tickets, by due_by_time from the low water on.
   with locked as materialized (
-    select d.*, w.queue, (w.settings).lease, (w.settings).max_attempts
+    select d.*, w.queue, coalesce(claim_ahead.lease, (w.settings).lease) as lease, (w.settings).max_attempts
     from (select w.* from rdq._low_water_marks(ready) w order by random()) w
     cross join lateral (
       select d.*, row_number() over () as place
@@ -135,19 +135,22 @@ begin
     delete from rdq.due d where d.ctid = any (array(select f.ticket from fitting f)) returning d.task_id
   ),
   taken as materialized (
-    select f.*, gen_random_uuid() as claim_token, moment + coalesce(claim_ahead.lease, f.lease) as expires_at
+    -- The clock is read once, after the locks. The call may have waited for a table, and low_water.sql relies on that order.
+    select f.*, gen_random_uuid() as claim_token, (select clock_timestamp()) as claimed_at
     from fitting f
     where (f.task_id in (select d.task_id from deleted d)) is true
   ),
   written as (
     insert into rdq.lease (task_id, claim_token, queue, life, runner, code_version, claimed_at, expires_at, attempt_no, has_key)
-    select t.task_id, t.claim_token, t.queue, 0, claim_ahead.runner, claim_ahead.code_version, moment, t.expires_at, t.next_no, false
+    select
+      t.task_id, t.claim_token, t.queue, 0, claim_ahead.runner, claim_ahead.code_version, t.claimed_at, t.claimed_at + t.lease,
+      t.next_no, false
     from taken t
   )
   select
     t.task_id, t.claim_token, t.queue, t.handler, t.handler_version, t.payload, rdq._content_type(t.content_type),
-    coalesce(t.headers, '{}'), t.next_no, t.runs::integer + 1, 0, moment, t.expires_at, null::timestamptz, t.created_at, t.due_at,
-    null::text
+    coalesce(t.headers, '{}'), t.next_no, t.runs::integer + 1, 0, t.claimed_at, t.claimed_at + t.lease, null::timestamptz,
+    t.created_at, t.due_at, null::text
   from taken t;
 end
 $$;

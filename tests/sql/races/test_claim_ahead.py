@@ -74,6 +74,18 @@ def test_a_cancel_gets_a_task_that_a_claim_ahead_has_looked_at_and_left(first, s
     assert first.claim() == []
 
 
+def test_the_wait_for_a_table_does_not_shorten_the_lease(first, second):
+    first.submit(), first.submit()
+    with first.transaction():
+        first.execute("lock table rdq.lease in share mode")  # as the building of an index does
+        call = second.start(claim_ahead, second, 10)
+        call.wait_until_blocked_by(first)
+        freed_at = first.value("select clock_timestamp()")
+    assert len(call.result()) == 2
+    [(claimed_at,)] = first.rows("select distinct claimed_at from rdq.lease")
+    assert claimed_at > freed_at
+
+
 def test_claims_of_both_kinds_and_cancels_give_no_task_twice_and_lose_none(first, open_session):
     random = Random(80)
     fragile = [random.random() < 0.02 for _ in range(TASKS)]
