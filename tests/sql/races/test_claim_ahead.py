@@ -74,6 +74,22 @@ def test_a_cancel_gets_a_task_that_a_claim_ahead_has_looked_at_and_left(first, s
     assert first.claim() == []
 
 
+def test_a_plain_claim_does_not_pass_the_tasks_that_a_claim_ahead_has_left(first, second):
+    tasks = first.submit_many([{}]) + first.submit_many([{"max_attempts": 1}])
+    tasks += [first.submit() for _ in range(3)]
+    with first.transaction():
+        assert ids(claim_ahead(first, 3)) == tasks[:1]
+        assert [second.claim_one().task_id for _ in range(2)] == tasks[1:3]
+
+
+def test_a_submit_joins_a_task_that_a_claim_ahead_has_left(first, second):
+    first.alter(dedupe_while="waiting")
+    task = first.submit("key")
+    with first.transaction():
+        assert claim_ahead(first, 10) == []
+        assert second.submit("key") == task
+
+
 def test_the_wait_for_a_table_does_not_shorten_the_lease(first, second):
     first.submit(), first.submit()
     with first.transaction():
