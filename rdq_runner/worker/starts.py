@@ -13,6 +13,7 @@ import logging
 import threading
 import time
 from collections.abc import Callable, Iterable, Sequence
+from contextvars import Context
 from itertools import groupby
 from operator import attrgetter
 from typing import Final
@@ -117,7 +118,8 @@ class Starts:
         # Many attempts end in one round of an event loop. It is cheaper to replace them together.
         if loop not in self._planned:
             self._planned.add(loop)
-            loop.call_soon(self._after_round, loop)
+            # Not with the variables of the handler that has just ended.
+            loop.call_soon(self._after_round, loop, context=Context())
 
     def paused(self, queue: str) -> None:
         """Give back the waiting tasks of a queue, also those of a claim that is on its way."""
