@@ -79,20 +79,29 @@ begin
   portion := (max_tasks + cardinality(ready) - 1) / cardinality(ready);
 
   return query
-  -- 2. Look at an even portion of each queue's tickets. Lock only those that may wait: other claims would pass a locked task, and
-  -- a submit could not join it.
+  -- 2. Lock and judge an even portion of each queue's tickets, by due_by_time from the low water on. Other claims pass a locked
+  -- task, and a submit cannot join it. So the window ends the scan one ticket behind the first task that may not wait.
   with judged as materialized (
     select d.*, w.queue, coalesce(claim_ahead.lease, (w.settings).lease) as lease
     from (select w.* from rdq._low_water_marks(ready) w order by random()) w
     cross join lateral (
-      select d.*, row_number() over () as place
+      select d.*, row_number() over earlier as place, count(*) filter (where not d.may_wait) over earlier as earlier_stops
       from (
-        select d.*
-        from rdq._line_ahead(w.queue, w.due_from, moment, (w.settings).max_attempts) d
-        where case when d.may_wait then (select true from rdq.due o where o.ctid = d.ticket for update skip locked) else true end
-        limit portion
+        select d.ticket, d.task_id, d.due_at, t.*
+        from (
+          select due.ctid as ticket, due.task_id, due.due_at, due.life, due.give_up_at, due.has_history
+          from rdq.due
+          where due.queue = w.queue and due.lane_id is null and due.due_at between w.due_from and moment
+          order by due.due_at
+          limit portion
+          for update skip locked
+        ) d
+        cross join lateral rdq._task_ahead(d.task_id, d.life, d.give_up_at, d.has_history, (w.settings).max_attempts) t
+        offset 0
       ) d
+      window earlier as (rows between unbounded preceding and 1 preceding)
     ) d
+    where d.earlier_stops < 1
     limit max_tasks
   ),
   -- 3. Go through the queues in turn, up to the first task that may not wait or does not fit.
@@ -151,43 +160,38 @@ whose queue is paused: the channel `rdq_pause` announces the name of such a queu
 
 Errors: RD001, RD002, RD007, RD009, 55P03.';
 
-create or replace function rdq._line_ahead(queue text, due_from timestamptz, moment timestamptz, max_attempts integer)
+create or replace function rdq._task_ahead(task_id uuid, life integer, give_up_at timestamptz, has_history boolean, max_attempts integer)
 returns table (
-  ticket tid, task_id uuid, due_at timestamptz, handler text, handler_version text, payload bytea, content_type text, headers jsonb,
-  created_at timestamptz, next_no integer, runs bigint, bytes integer, may_wait boolean
+  handler text, handler_version text, payload bytea, content_type text, headers jsonb, created_at timestamptz, next_no integer,
+  runs bigint, bytes integer, may_wait boolean
 )
 language sql stable
--- Inlined. Reads due_by_time from the low water on, and only as far as its caller does.
+-- Inlined into claim_ahead().
 as $$
   select
-    d.ticket, d.task_id, d.due_at, t.handler, t.handler_version, t.payload, t.content_type, t.headers, t.created_at, h.next_no, h.runs,
+    t.handler, t.handler_version, t.payload, t.content_type, t.headers, t.created_at, h.next_no, h.runs,
     octet_length(t.payload) + coalesce(octet_length(t.headers::text), 0),
     -- A task that was deleted by hand has no handler.
-    bool_and(t.handler is not null and rdq._task_may_wait(
-      has_deadline => d.give_up_at is not null,
+    t.handler is not null and rdq._task_may_wait(
+      has_deadline => _task_ahead.give_up_at is not null,
       has_key => t.dedupe_key is not null,
-      is_redriven => d.life > 0 or d.has_history and (select true from rdq.redriven r where r.task_id = d.task_id limit 1) is not null,
-      attempts_left => coalesce(t.max_attempts, _line_ahead.max_attempts) - h.runs,
+      is_redriven => _task_ahead.life > 0
+        or has_history and (select true from rdq.redriven r where r.task_id = _task_ahead.task_id limit 1) is not null,
+      attempts_left => coalesce(t.max_attempts, _task_ahead.max_attempts) - h.runs,
       releases => h.releases,
       vanished => h.vanished
-    ) is true) over (rows unbounded preceding)
-  from (
-    select due.ctid as ticket, due.task_id, due.due_at, due.life, due.give_up_at, due.has_history
-    from rdq.due
-    where due.queue = _line_ahead.queue and due.lane_id is null and due.due_at between _line_ahead.due_from and _line_ahead.moment
-    order by due.due_at
-  ) d
-  left join lateral (
+    ) is true
+  from (select h.next_no, h.runs, h.releases, h.vanished from rdq._tally(task_id, life, has_history) h offset 0) h
+  left join (
     select t.handler, t.handler_version, t.payload, t.content_type, t.headers, t.max_attempts, t.created_at, t.dedupe_key
     from rdq.task t
-    where t.id = d.task_id
+    where t.id = _task_ahead.task_id
     limit 1
   ) t on true
-  cross join lateral (select h.next_no, h.runs, h.releases, h.vanished from rdq._tally(d.task_id, d.life, d.has_history) h offset 0) h
 $$;
 
-comment on function rdq._line_ahead(text, timestamptz, timestamptz, integer) is
-'Returns the due tasks of a queue that have no lane, in their order. may_wait is true up to the first that may not. It locks nothing.';
+comment on function rdq._task_ahead(uuid, integer, timestamptz, boolean, integer) is
+'Returns one row with what a worker needs of the task of a ticket, its size, and whether it may wait. max_attempts is that of its queue.';
 
 create or replace function rdq._queue_lets_wait(settings rdq.queue) returns boolean
 language sql immutable

@@ -74,16 +74,18 @@ def test_a_cancel_gets_a_task_that_a_claim_ahead_has_looked_at_and_left(first, s
     assert first.claim() == []
 
 
-def test_a_plain_claim_does_not_pass_the_tasks_that_a_claim_ahead_has_left(first, second):
+def test_a_claim_ahead_locks_only_two_of_the_tasks_that_it_leaves(first, second):
     tasks = first.submit_many([{}]) + first.submit_many([{"max_attempts": 1}])
-    tasks += [first.submit() for _ in range(3)]
+    tasks += [first.submit() for _ in range(8)]
     with first.transaction():
-        assert ids(claim_ahead(first, 3)) == tasks[:1]
-        assert [second.claim_one().task_id for _ in range(2)] == tasks[1:3]
+        assert ids(claim_ahead(first, 10)) == tasks[:1]
+        assert [second.claim_one().task_id for _ in range(2)] == tasks[3:5]
+    assert [second.claim_one().task_id for _ in range(2)] == tasks[1:3]
 
 
-def test_a_submit_joins_a_task_that_a_claim_ahead_has_left(first, second):
+def test_a_submit_joins_a_task_behind_those_that_a_claim_ahead_has_looked_at(first, second):
     first.alter(dedupe_while="waiting")
+    first.submit("first"), first.submit("second")
     task = first.submit("key")
     with first.transaction():
         assert claim_ahead(first, 10) == []
