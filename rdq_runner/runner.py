@@ -291,6 +291,7 @@ class Runner:
             longest_wait=tuning.longest_wait_seconds,
             finish=self._finish,
             gave_back=self._gave_back,
+            give_up=self._give_up,
         )
 
         # What others see of the runner.

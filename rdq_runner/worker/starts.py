@@ -39,6 +39,7 @@ class Starts:
     :param finish: takes the outcome of a task that is handed back without an attempt.
     :param gave_back: called after waiting tasks were given back, with whether they had waited for
         too long.
+    :param give_up: called with the error if a waiting task cannot be handed to its executor.
     """
 
     def __init__(
@@ -52,6 +53,7 @@ class Starts:
         longest_wait: float,
         finish: Finish,
         gave_back: Callable[[bool], None],
+        give_up: Callable[[BaseException], None],
     ) -> None:
         self._routes = routes
         self._limits = limits
@@ -61,6 +63,7 @@ class Starts:
         self._longest_wait = longest_wait
         self._finish = finish
         self._gave_back = gave_back
+        self._give_up = give_up
         self._starting = threading.Lock()
         self._planned: set[asyncio.AbstractEventLoop] = set()
         """The event loops that will start waiting tasks after their current round."""
@@ -150,6 +153,9 @@ class Starts:
                 starting = leases.fill(self._slots, self._may_start)
                 for run, group in groupby(starting, _RUN):
                     self._run(run, [*group])
+            except Exception as error:  # or their leases would be renewed for ever
+                self._give_up(error)
+                return
             finally:
                 self._starting.release()
             if not starting:

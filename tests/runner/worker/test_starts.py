@@ -14,11 +14,12 @@ from rdq_runner.worker.starts import Starts
 TENANT = ContextVar("tenant", default=None)
 
 
-def test_a_waiting_task_starts_without_the_variables_of_the_async_handler_before_it(queue):
+def two_tasks_for_one_slot(queue, run, give_up=None):
+    """Return the leases, their `Starts`, and the task that has the slot."""
     queue.alter(lease="1 hour")
     queue.submit("h"), queue.submit("h")
     claims = Functions(queue.db).claim_ahead(["q"], "runner", 2, None, None, 2.0**33, ["h"], 1000)
-    leases, seen = Leases(), []
+    leases = Leases()
     starts = Starts(
         Routes({}),
         Limits({}, list),
@@ -28,10 +29,32 @@ def test_a_waiting_task_starts_without_the_variables_of_the_async_handler_before
         longest_wait=600,
         finish=leases.finish,
         gave_back=lambda _: None,
+        give_up=give_up,
     )
     first, second = leases_of(claims, asked_at=2.0**33)
-    first.run = second.run = lambda _: seen.append(TENANT.get())
+    first.run = second.run = run
     starts.hold([first, second])
+    return leases, starts, first
+
+
+def test_the_runner_gives_up_if_an_executor_fails_to_take_a_waiting_task(queue):
+    bug, calls, errors = KeyError("a bug"), [], []
+
+    def run(leases):
+        calls.append(leases)
+        if len(calls) == 2:
+            raise bug
+
+    leases, starts, first = two_tasks_for_one_slot(queue, run, errors.append)
+    leases.finish(first, Release("it has ended"))
+    starts.freed()
+    assert errors == [bug]
+    assert leases.unfinished() == calls[1]  # which a stop hands back
+
+
+def test_a_waiting_task_starts_without_the_variables_of_the_async_handler_before_it(queue):
+    seen = []
+    leases, starts, first = two_tasks_for_one_slot(queue, lambda _: seen.append(TENANT.get()))
 
     async def handler():
         TENANT.set("acme")
