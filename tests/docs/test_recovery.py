@@ -1,13 +1,19 @@
 """The guide to recovery is typed during an outage, and shows what a reader then sees."""
 
+import re
 from datetime import timedelta
 from pathlib import Path
+from uuid import UUID
 
 from tests.conftest import Connection
 from tests.docs.test_tutorial import Reader
+from tests.support.command_tree import examples, parse
+from tests.support.commands import ROOT
 from tests.support.documents import fenced
 from tests.support.passing import let_pass
+from tests.support.waiting import wait_until
 
+PAGE = "docs/guides/recovery.md"
 CLAIMED = "from rdq.claim('{webhooks}', 'worker', 1000)"
 FAIL = f"select rdq.fail(task_id, claim_token, 'http.502') {CLAIMED}"
 COMPLETE = f"select rdq.complete(task_id, claim_token) {CLAIMED}"
@@ -24,9 +30,9 @@ def test_the_guide_shows_what_an_outage_does(database: str, db: Connection, tmp_
             db.execute(f"select rdq.tick(); {statement}; select rdq.tick()".encode())
 
     reader = Reader(tmp_path, database)
-    settings, apply, look, listed, (_, message), (_, view), cancel = fenced(
-        "docs/guides/recovery.md"
-    )
+    settings, apply = fenced(PAGE, "Turn it on")
+    look, listed, (_, message), (_, view) = fenced(PAGE, "What happens in an outage")
+    [cancel] = fenced(PAGE, "Stop it")
     reader.read(*settings)
     reader.read(*apply)
     db.execute(CHAT)
@@ -45,3 +51,29 @@ def test_the_guide_shows_what_an_outage_does(database: str, db: Connection, tmp_
     assert any(message.strip() in (text or "") for (text,) in db.execute(TOLD))
     left = db.execute("select lane, dead_reason from rdq.dead_letters").fetchall()
     assert left == [("initech", "CANCELLED")]
+
+
+def test_the_trial_delivers_its_dead_letters_when_the_partner_is_back(
+    database: str, db: Connection, tmp_path: Path
+) -> None:
+    reader = Reader(tmp_path, database)
+    handler, start, end_outage = fenced(PAGE, "Try it")
+    reader.read(*handler)
+    try:
+        reader.read(*start)
+        wait_until(lambda: db.execute("select from rdq.dead_letters").rowcount == 2)
+        reader.read(*end_outage)
+        reader.read("text", "delivered order 1")
+        reader.read("text", "delivered order 2")
+    finally:
+        reader.stop("run")
+    assert db.execute("select status from rdq.tasks").fetchall() == [("SUCCEEDED",)] * 2
+
+
+def test_the_commands_in_the_prose_are_valid() -> None:
+    named = re.findall(r"`(rdq-runner .*?)`", (ROOT / PAGE).read_text(encoding="utf-8"))
+    script = "\n".join(named).replace("TASK_ID", str(UUID(int=1)))
+    commands = list(examples(script.replace("FINGERPRINT", "0123456789abcdef")))
+    assert len(commands) == len(named) > 0
+    for words in commands:
+        parse(words)
