@@ -92,15 +92,6 @@ def charge(task, session):
 )
 
 ASYNCPG = (
-    """# orders.py
-from rdq_runner import submit_async
-
-
-async def place_order(pool):
-    async with pool.acquire() as connection, connection.transaction():
-        order = await connection.fetchval("insert into orders default values returning id")
-        await submit_async(connection, "payments", "charge", {"order": order})
-""",
     """# handlers.py
 import asyncpg
 
@@ -167,5 +158,6 @@ def test_alembic_installs_and_both_kinds_of_session_submit(
 def test_asyncpg_submits_and_serves_a_handler(project: Project, db: Connection) -> None:
     for file in ASYNCPG:
         project.write(file)
+    project.follow("asyncpg")
     project.type(f"rdq-runner migrate\nrdq-runner queue create payments\npython main.py\n{RUN}")
     assert_paid(db, "orders", 1)
