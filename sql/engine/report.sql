@@ -108,6 +108,10 @@ repeats. Two more keys may be true:
 - `still_running`: the handler could not be stopped, as after a timeout. It counts for limits and strict order until
   you report or release the claim once more, or the lease ends.
 
+To send a stack only once, give the array `[n, failure]`. This failure has no `stack`. It gets that of the earlier object
+`failures[n]`, in which its own `message` replaces each occurrence of that one''s. Such a stack may have 60 KiB with either
+message, and all of them together 16 MiB.
+
 Without a `class`, `chains` may give the facts that decide it. It has an array for each error that came together, with the
 error and its causes, outermost first, each as `{"type", "class", "status", "unsent"}`. Beside an HTTP `status`, give the
 answer''s `headers`, as an object of texts, and its `body`. rdq reads from them how long to wait, with or without a `class`, and
@@ -251,7 +255,7 @@ begin
     perform rdq._require_anywhere('worker');
   end if;
   if failures is not null then
-    failures := rdq._checked_failures(failures, cardinality(task_ids));
+    failures := rdq._resolve_stacks(rdq._checked_failures(failures, cardinality(task_ids)), are_submitted => false);
   end if;
 
   -- 1. Delete the leases. Where every pair of id and token has found its lease, the pairs need no check.
