@@ -1,9 +1,11 @@
 """The recipes go as their pages tell. That for Kafka is in tests/brokers/test_guide.py."""
 
+import json
+import sys
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
-from types import SimpleNamespace
+from types import ModuleType, SimpleNamespace
 from typing import Any
 from uuid import uuid4
 
@@ -21,6 +23,8 @@ from tests.support.waiting import wait_until
 from tools.postgres import free_ports
 
 PAYMENTS = "docs/recipes/payments.md"
+WEBHOOKS = "docs/recipes/webhooks.md"
+GONE = "Switch off a partner that answers 410"
 
 
 def test_five_partners_get_every_webhook_after_a_bad_day(
@@ -29,15 +33,69 @@ def test_five_partners_get_every_webhook_after_a_bad_day(
     reader, [port] = Reader(tmp_path, database), free_ports(1)
     by_lane = "select lane, status, count(*) from rdq.tasks group by 1, 2"
     told = {("acme", "SUCCEEDED", 30), ("umbrella", "DEAD", 30)}
+    delivered = """
+        select count(*) from rdq.tasks where queue = 'webhooks' and status = 'SUCCEEDED'
+        group by lane
+        """
+    undecided = """
+        select from rdq.tasks where status = 'IN_FLIGHT' or queue = 'deaths' and status = 'PENDING'
+        """
     with ExitStack() as stack:
         stack.callback(reader.stop, "partners.py")
         stack.callback(reader.stop, "run")
-        for language, text in fenced("docs/recipes/webhooks.md"):
+        for language, text in fenced(WEBHOOKS):
             if "--by lane" in text:
                 wait_until(lambda: told <= {*db.execute(by_lane)})
+            if "on_dead =" in text:
+                assert db.execute(delivered).fetchall() == [(30,)] * 5
+            if text.startswith("delete from switched_off"):
+                wait_until(lambda: not db.execute(undecided).rowcount)
+                assert db.execute("table switched_off").fetchall() == [("acme",)]
             reader.read(language, text.replace("8099", str(port)))
-    delivered = "select count(*) from rdq.tasks where status = 'SUCCEEDED' group by lane"
-    assert db.execute(delivered).fetchall() == [(30,)] * 5
+        wait_until(lambda: db.execute(delivered).fetchall() == [(60,)] * 5)
+    mails = db.execute("select payload from rdq.task where queue = 'mails'")
+    assert [json.loads(payload) for (payload,) in mails] == [{"partner": "acme"}]
+
+
+@pytest.fixture
+def partners(database, tmp_path, monkeypatch):
+    """A function that lets the recipe's handlers work, while acme answers with a status."""
+    monkeypatch.setenv("RDQ_DSN", database)
+    webhooks = ModuleType("webhooks")
+    monkeypatch.setitem(sys.modules, "webhooks", webhooks)
+    exec(blocks(WEBHOOKS, "python")[0], vars(webhooks))
+    webhooks.client.close()
+    exec(blocks(WEBHOOKS, "python", GONE)[0], {})
+    paste(database, blocks(WEBHOOKS, "sql", GONE)[0])
+    (tmp_path / "rdq.toml").write_text(blocks(WEBHOOKS, "toml", GONE)[0])
+    Shell(database, tmp_path).type("rdq-runner apply --config rdq.toml")
+
+    def work(queue, status=200):
+        transport = httpx.MockTransport(lambda _: httpx.Response(status))
+        webhooks.client = httpx.Client(transport=transport)
+        Runner(database, queues=[queue], handlers=webhooks.handlers).run(until_idle=True)
+
+    return work
+
+
+@pytest.mark.parametrize(("status", "is_switched_off"), [(410, True), (422, False)])
+def test_only_a_410_switches_a_partner_off_and_rdq_alone_does_not(
+    partners, db, status, is_switched_off
+):
+    db.execute(
+        "select rdq.submit('webhooks', 'deliver', '{}'::json, lane => 'acme')"
+        " from generate_series(1, 30)"
+    )
+    partners("webhooks", status)
+    db.execute("select rdq.tick()")
+    deaths = "select dead_reason, count(*) from rdq.dead_letters group by 1"
+    assert db.execute(deaths).fetchall() == [("PERMANENT", 30)]
+    assert not db.execute("select from rdq.recovering_tasks").rowcount
+
+    partners("deaths")
+    assert db.execute("select from rdq.task where queue = 'mails'").rowcount == is_switched_off
+    db.execute("select rdq.submit('webhooks', 'deliver', '{}'::json, lane => 'acme')")
+    assert db.execute("select from rdq.claim('{webhooks}', 'tester')").rowcount != is_switched_off
 
 
 def test_a_dead_letter_that_does_not_reach_kafka_raises() -> None:
