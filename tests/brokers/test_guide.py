@@ -5,6 +5,7 @@ import subprocess
 import sys
 import time
 import tomllib
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
@@ -15,7 +16,7 @@ from rdq_brokers.letters import Message
 from tests.brokers.contract import consumed, numbered
 from tests.brokers.intakes import PATIENCE, Intake
 from tests.brokers.kafka_driver import KafkaDriver
-from tests.brokers.rabbits import Rabbit
+from tests.brokers.rabbits import Rabbit, encoded
 from tests.support.commands import rdq_runner
 from tests.support.documents import blocks
 from tests.support.waiting import wait_until
@@ -27,6 +28,7 @@ from tools.postgres import free_ports
 pytestmark = pytest.mark.timeout(900)
 GUIDE = "docs/guides/brokers.md"
 RECIPE = "docs/recipes/kafka.md"
+OWN_LETTERS = "If your code writes the dead letters"
 CONSUMERS = {
     "python": """
 import os, sys, confluent_kafka as kafka
@@ -152,11 +154,52 @@ def test_hand_written_letters_are_three_causes_and_return_in_order(
     assert db.execute(blocks(GUIDE, "sql")[0]).fetchall() == [("DEAD",)] * 36
 
 
+def test_the_guide_takes_letters_from_rabbitmq_and_sends_them_back(
+    database, db, tmp_path, closed_port
+):
+    config = tmp_path / "rdq.toml"
+    config.write_text(blocks(GUIDE, "toml", "Set up")[0].replace("5 minutes", "1 second"))
+    lines = "".join(blocks(GUIDE, "sh")).replace("rdq.toml", str(config)).splitlines()
+    check, peek, intake, causes, redrive, recover, check_again = (n.split()[1:] for n in lines)
+    counted = "select from rdq.tasks where status = %s"
+
+    with RabbitMQ() as node, closing(Rabbit(node, closed_port)) as driver:
+
+        def shell(*words):
+            result = rdq_runner(*words, RDQ_DSN=database, AMQP=node.url)
+            assert result.returncode == 0, result.stdout + result.stderr
+            return result.stdout
+
+        routing = {"x-dead-letter-routing-key": driver.declare("invoices.dlq")}
+        driver.declare("invoices", routing | {"x-dead-letter-exchange": ""})
+        driver.destination = "invoices"
+        for n in range(3):
+            driver.publish(encoded(message_id=str(n)), b"invoice %d" % n, "", "invoices")
+        consumed(driver, 3, fails=True)
+        wait_until(lambda: driver.waiting("invoices.dlq") == 3, PATIENCE)
+        shell(*check)
+        assert shell(*peek).count("invoice ") == 3
+        start = ["env", f"AMQP={node.url}", sys.executable, "-m", "rdq_runner", *intake]
+        with (
+            running([*start, "--dsn", database], tmp_path / "intake"),
+            ThreadPoolExecutor() as terminal,
+        ):
+            wait_until(lambda: db.execute(counted, ["DEAD"]).rowcount == 3, PATIENCE)
+            assert driver.waiting("invoices.dlq") == 0
+            assert "rejected" in shell(*causes)
+            watching = terminal.submit(shell, *redrive, "--yes", "--slow-start")
+            assert [m.body for m in consumed(driver, 3)] == [b"invoice %d" % n for n in range(3)]
+            watching.result()
+        assert db.execute(counted, ["SUCCEEDED"]).rowcount == 3
+        shell(*recover)
+        shell(*check_again)
+
+
 def test_the_fields_of_the_guide_name_the_parts_of_a_letter(kafka, database, db, tmp_path):
     kafka.create("orders")
     body = b'{"problem": {"text": "no price"}, "culprit": "order 7"}'
     kafka.publish(kafka.create("orders.dlq"), [Message(body, headers=[("kind", b"KeyError")])])
-    text = blocks(RECIPE, "toml")[0] + blocks(GUIDE, "toml")[1]
+    text = blocks(RECIPE, "toml")[0] + blocks(GUIDE, "toml", OWN_LETTERS)[0]
     sources = tomllib.loads(text.replace("env:KAFKA", kafka.kafka.address))["sources"]
     read = "select error_type, message, rdq.payload_text(task_id) from rdq.dead_letters"
     with Intake(database, tmp_path, sources):

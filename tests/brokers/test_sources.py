@@ -14,6 +14,7 @@ KAFKA = '[sources.q]\nbroker = "kafka"\nurl = "kafka.example:9092"\nfrom = "dlt"
 PAGES = ("docs/recipes/kafka.md", "docs/guides/brokers.md", "docs/reference/brokers.md")
 GUIDE = [block for page in PAGES for block in blocks(page, "toml")]
 VARIABLES = {
+    "AMQP": "amqp://d:e@f",
     "BILLING_AMQP": "amqp://a:b@c",
     "KAFKA": "c",
     "KAFKA_PASSWORD": "s3cret\n",
@@ -33,7 +34,9 @@ def read(tmp_path):
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_the_sources_of_the_guide_are_read_however_the_file_is_saved(read, encoding):
-    orders, payments, billing, mails = read("\n".join(GUIDE).replace("\n", "\r\n"), encoding)
+    text = "\n".join(GUIDE).replace("\n", "\r\n")
+    orders, invoices, payments, billing, mails = read(text, encoding)
+    assert (invoices.url, invoices.destinations) == ("amqp://d:e@f", ["invoices"])
     assert (billing.url, billing.destinations) == ("amqp://a:b@c", ["billing"])
     assert (billing.window, billing.retry_within) == (300, 3600)
     assert (orders.fields["body"], payments.client["sasl.password"]) == ("$.culprit", "s3cret")
@@ -61,7 +64,7 @@ def test_apply_reads_a_file_with_sources_without_their_variables(database, db, t
     (tmp_path / "rdq.toml").write_text("\n".join(GUIDE))
     result = rdq_runner("apply", "--config", tmp_path / "rdq.toml", RDQ_DSN=database)
     assert result.returncode == 0, result.stderr
-    assert db.execute("select queue from rdq.queues").fetchall() == [("orders",)]
+    assert db.execute("select queue from rdq.queues").fetchall() == [("invoices",)]
 
 
 def test_a_start_is_a_time_with_its_offset(read):
