@@ -232,7 +232,7 @@ def test_what_celery_gave_up_in_an_outage_is_delivered_with_its_workers_setup(
     letters, db, database, tmp_path
 ):
     letters.alter(recover={"every": "1 second"})
-    [limit] = blocks("docs/guides/celery.md", "sh")
+    [limit] = blocks("docs/guides/celery.md", "sh", "Limit the rate")
     for line in limit.replace(" celery ", " q ").replace("shop.charge", "shop.ship").splitlines():
         command = [sys.executable, "-m", "rdq_runner", *line.split()[1:], "--dsn", database]
         subprocess.run(command, check=True, cwd=ROOT)
