@@ -3,6 +3,7 @@
 python -m tools.command_reference     writes the page
 """
 
+import copy
 import inspect
 import re
 import textwrap
@@ -25,6 +26,10 @@ These are the commands of `rdq-runner`, as `--help` describes them. The older gr
 [Command line](command-line.md) has the conventions that they share.
 
 <!-- `make reference` writes this page, from the help of each command. -->"""
+
+SUPERSEDED = """\
+[Slow start](runs.md#slow-start) has superseded the following options. They still work, but `--help`
+does not list them."""
 
 Option = tuple[str, str]
 """How an option is written, and what it means."""
@@ -64,6 +69,16 @@ def _options(context: click.Context) -> list[Option]:
     return [record for option in options if (record := option.get_help_record(context))]
 
 
+def _superseded(context: click.Context) -> Iterator[Option]:
+    """Yield the options that the help hides."""
+    for option in context.command.params:
+        if isinstance(option, click.Option) and option.hidden:
+            shown = copy.copy(option)
+            shown.hidden = False
+            if record := shown.get_help_record(context):
+                yield record
+
+
 def _entry(context: click.Context, shared: list[Option]) -> Iterator[str]:
     words = context.command_path.split()
     text = inspect.cleandoc(context.command.help or "").replace("\b\n", "")
@@ -78,6 +93,9 @@ def _entry(context: click.Context, shared: list[Option]) -> Iterator[str]:
         yield _table(own)
     if flags := [f"`{option[0].split()[0]}`" for option in options if option in shared]:
         yield f"[Shared options](#shared-options): {', '.join(flags)}"
+    if superseded := [*_superseded(context)]:
+        yield SUPERSEDED
+        yield _table(superseded)
 
 
 def _table(options: list[Option]) -> str:

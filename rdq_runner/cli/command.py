@@ -4,7 +4,7 @@ import contextlib
 import functools
 import sys
 from collections.abc import Callable, Sequence
-from typing import Any, Final, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple
 from uuid import UUID
 
 import click
@@ -12,6 +12,7 @@ import click
 from rdq_runner.cli.all_nodes import Tour, all_nodes_options, chosen
 from rdq_runner.cli.configuration.options import connection_options, option
 from rdq_runner.cli.exits import Exit
+from rdq_runner.cli.help_sections import SectionedCommand, Sections
 from rdq_runner.cli.output.joined import Joined
 from rdq_runner.cli.output.results import Format, Output
 from rdq_runner.cli.session import CommandSession, connected
@@ -19,27 +20,6 @@ from rdq_runner.cluster.nodes import Node
 from rdq_runner.operations.parsing import ids
 
 Action = Callable[..., Exit | None]
-
-COMMON: Final = (
-    *("as_json", "as_jsonl", "wide", "show_sql", "actor"),
-    *("all_nodes", "nodes", "dsn", "password_command", "config", "help"),
-)
-
-
-class _Command(click.Command):
-    """Lists the command's own options first in its help, and the common ones after them."""
-
-    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        own: list[tuple[str, str]] = []
-        common: list[tuple[str, str]] = []
-        for parameter in self.get_params(ctx):
-            record = parameter.get_help_record(ctx)
-            if isinstance(parameter, click.Option) and record is not None:
-                (common if parameter.name in COMMON else own).append(record)
-        for title, records in (("Options", own), ("Common options", common)):
-            if records:
-                with formatter.section(title):
-                    formatter.write_dl(records)
 
 
 class _Prefix(NamedTuple):
@@ -76,6 +56,7 @@ def command(
     changes: bool = False,
     needs: str = "viewer",
     one_node: bool = False,
+    sections: Sections | None = None,
 ) -> Callable[[Action], click.Command]:
     """Turn a function into a command.
 
@@ -87,6 +68,7 @@ def command(
         waits in a pager.
     :param needs: the capability that a command needs if it only looks.
     :param one_node: whether the command lacks ``--all-nodes``, because it must not be repeated.
+    :param sections: the headings under which its help lists its options.
     """
 
     def register(action: Action) -> click.Command:
@@ -146,7 +128,8 @@ def command(
             )
         for add in reversed(common):
             run = add(run)
-        made: click.Command = (group or click).command(name, cls=_Command)(run)
+        make = (group or click).command(name, cls=SectionedCommand, sections=sections or {})
+        made: click.Command = make(run)
         return made
 
     return register

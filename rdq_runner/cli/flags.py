@@ -33,6 +33,8 @@ _SETTINGS: Final[dict[Kind, dict[str, Any]]] = {
 }
 _REMARKS: Final = {
     "fingerprint": "To look, 4 digits may be enough.",
+    "cause": "Give the fingerprint that 'causes' shows.",
+    "redrive_id": "Give its run id.",
     "since": "Such as 2h, 14:00, today, 2026-01-31T18:00:00Z.",
     "request_id": "With a filter, give --until too.",
     "slow_start": " [default: if it asks, patches, or reads --ids-from]",

@@ -8,6 +8,7 @@ import click
 from rdq_runner.cli.command import command
 from rdq_runner.cli.exits import Exit
 from rdq_runner.cli.flags import archive_options
+from rdq_runner.cli.help_sections import OF_RUNS
 from rdq_runner.cli.options import after_option, limit_option, optional_task_id
 from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.runs.act import act
@@ -26,7 +27,7 @@ _LIST_COLUMNS: Final = (
 )
 
 
-@command(None, "archive", changes=True)
+@command(None, "archive", changes=True, sections=OF_RUNS)
 @optional_task_id
 @request_options("archive")
 def archive(
@@ -48,7 +49,7 @@ def archive(
     return _move(session, output, task_id, request)
 
 
-@command(None, "restore", changes=True)
+@command(None, "restore", changes=True, sections=OF_RUNS)
 @optional_task_id
 @request_options("restore")
 def restore(

@@ -4,6 +4,7 @@ from uuid import UUID
 
 from rdq_runner.cli.command import command
 from rdq_runner.cli.exits import Exit
+from rdq_runner.cli.help_sections import OF_RUNS
 from rdq_runner.cli.options import optional_task_id
 from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.runs import released
@@ -12,7 +13,7 @@ from rdq_runner.cli.runs.request import Request, request_options
 from rdq_runner.cli.session import CommandSession
 
 
-@command(None, "purge", changes=True)
+@command(None, "purge", changes=True, sections=OF_RUNS)
 @optional_task_id
 @request_options("purge", released=released.PURGE_OPTIONS)
 def purge(

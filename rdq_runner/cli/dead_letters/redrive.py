@@ -7,6 +7,7 @@ import click
 from rdq_runner.cli.command import command
 from rdq_runner.cli.dead_letters.redrive_options import TARGET, Edit, edit_options
 from rdq_runner.cli.exits import Exit
+from rdq_runner.cli.help_sections import OF_RUNS
 from rdq_runner.cli.options import optional_task_id
 from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.runs import released
@@ -17,12 +18,12 @@ from rdq_runner.cli.sources import mention_way_back
 from rdq_runner.operations.statements import query
 
 
-@command(None, "redrive", changes=True)
+@command(None, "redrive", changes=True, sections=OF_RUNS)
 @optional_task_id
 @request_options("redrive", released=released.REDRIVE_OPTIONS)
 @edit_options
 @click.option(
-    "--if-life", type=int, metavar="N", help="Redrive one task only if its redrive_count is N."
+    "--if-life", type=int, metavar="N", help="Redrive the task only if its redrive_count is N."
 )
 def redrive_dead_letters(
     session: CommandSession,
@@ -34,19 +35,16 @@ def redrive_dead_letters(
 ) -> Exit | None:
     """Run dead letters again, with a fresh retry budget.
 
-    With a TASK_ID, it redrives that task at once. --payload, --header and similar options change
-    the task first; the audit keeps the old values.
+    With a TASK_ID, it redrives that task at once, and can edit it first. The audit keeps the old
+    values.
 
-    With a filter, it shows what matches, with warnings about tasks that would probably die again,
-    and asks for confirmation. Tasks that die after the preview are not redriven. Cancelled tasks
-    are left out, unless you ask for them with --dead-reason CANCELLED or --task.
+    With a filter, it shows what matches, warns of tasks that would probably die again, and asks for
+    confirmation. Tasks that die after the preview are not redriven. Cancelled tasks are left out,
+    unless you ask for them with --dead-reason CANCELLED or --task. 'runs revert' takes back what
+    has not run yet.
 
-    When it asks at a terminal, the redrive starts slowly, so a fix that did not work meets only ten
-    tasks. With --yes, give --slow-start for that. --spread and --per-second set a ceiling, which
-    protects a service that has just recovered.
-
-    --patch edits each task when it is sent. With --patch or --ids-from, slow start is the default
-    in scripts too. 'runs revert' takes back what has not run.
+    Slow start tries a fix on ten tasks first. It is on when the command asks you at a terminal, and
+    with --patch or --ids-from. In any other script, give --slow-start along with --yes.
 
     \b
     Example:

@@ -9,6 +9,7 @@ import psycopg
 
 from rdq_runner.cli.command import command
 from rdq_runner.cli.exits import CommandError, Exit
+from rdq_runner.cli.help_sections import OF_RUNS
 from rdq_runner.cli.operate.queues import missing_queue, read_settings, settings_argument
 from rdq_runner.cli.options import limit_option, reason_option, task_id_argument
 from rdq_runner.cli.output.results import Output, counted, wrapped
@@ -169,7 +170,7 @@ def _resume(
     _show_reopened(session, output, queue, lane, f"lane {lane!r} is resumed")
 
 
-@command(lane, "redrive", changes=True)
+@command(lane, "redrive", changes=True, sections=OF_RUNS)
 @_queue
 @_lane
 @request_options("redrive", without=_GIVEN)
@@ -201,7 +202,7 @@ def _redrive(
         raise CommandError(str(explained(error)), Exit.NOTHING) from error
 
 
-@command(lane, "cancel", changes=True)
+@command(lane, "cancel", changes=True, sections=OF_RUNS)
 @_queue
 @_lane
 @request_options("cancel", without=_GIVEN)

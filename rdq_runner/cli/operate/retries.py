@@ -13,6 +13,7 @@ from rdq_runner.cli.dead_letters.redrive_options import TARGET
 from rdq_runner.cli.exits import Exit
 from rdq_runner.cli.failing_runners import mention_failing_runners
 from rdq_runner.cli.flags import flag, given_as
+from rdq_runner.cli.help_sections import OF_RUNS
 from rdq_runner.cli.options import (
     limit_option,
     optional_task_id,
@@ -89,7 +90,7 @@ def retries(
         _say_if_sampled(session, filter_)
 
 
-@command(None, "retry-now", changes=True)
+@command(None, "retry-now", changes=True, sections=OF_RUNS)
 @optional_task_id
 @request_options(
     "redrive",

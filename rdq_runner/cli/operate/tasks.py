@@ -11,6 +11,7 @@ import click
 
 from rdq_runner.cli.command import command, shortened_id
 from rdq_runner.cli.exits import CommandError, Exit
+from rdq_runner.cli.help_sections import OF_RUNS
 from rdq_runner.cli.operate.search import search
 from rdq_runner.cli.options import (
     after_option,
@@ -188,7 +189,7 @@ def _settle(
     output.answer(_find(session, task_id), session.now, f"task {task_id} is {status}")
 
 
-@command(task, "cancel", changes=True)
+@command(task, "cancel", changes=True, sections=OF_RUNS)
 @optional_task_id
 @request_options("cancel")
 @click.option(

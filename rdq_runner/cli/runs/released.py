@@ -47,23 +47,27 @@ def _share(text: str) -> float | Null:
     return share
 
 
+# Slow start has superseded these. So the help hides them, and only the reference lists them.
 REDRIVE_OPTIONS: Final = (
     click.option(
         "--canary",
         type=int,
         metavar="N",
+        hidden=True,
         help="Send N tasks first, and the rest only if all of those succeed.",
     ),
     click.option(
         "--fail-fast",
         is_flag=True,
         default=None,
+        hidden=True,
         help="Halt at the canary's first failed attempt, not at its first death.",
     ),
     click.option(
         "--halt-at",
         type=_share,
         metavar="SHARE",
+        hidden=True,
         help="Halt when this share of the finished tasks has died again: 10%, never."
         f"  [default: {HALT_AT:.0%}]",
     ),
@@ -71,6 +75,7 @@ REDRIVE_OPTIONS: Final = (
         "--halt-min",
         type=int,
         metavar="N",
+        hidden=True,
         help=f"Apply --halt-at only after N tasks have finished.  [default: {HALT_MIN}]",
     ),
 )

@@ -10,9 +10,11 @@ from rdq_runner.cli.exits import MEANINGS, Exit
 from rdq_runner.cli.program import main
 from tests.support.command_tree import ASKING, EVERYTHING, OURS, examples, parse
 from tests.support.night_page import COMMANDS, shell_lines
+from tools import command_reference
 
 GROUPS = {path[:length] for path in EVERYTHING for length in range(len(path))}
 PAGES = sorted([*GROUPS, *EVERYTHING])
+STARTING_RUNS = [p for p in OURS if any(each.name == "background" for each in OURS[p].params)]
 
 
 @pytest.mark.parametrize("path", OURS, ids=" ".join)
@@ -79,6 +81,26 @@ def test_the_first_page_fits_a_screen_and_has_all_but_the_superseded_commands() 
     rows = shown.partition("Commands:\n")[2].splitlines()
     listed = [name for row in rows for name in row.rpartition("  ")[2].split(", ")]
     assert sorted([*listed, "redrive", "purge"]) == sorted(main.commands)
+
+
+def test_the_help_of_a_redrive_hides_what_slow_start_has_superseded_and_the_reference_has_it() -> (
+    None
+):
+    shown = CliRunner().invoke(main, ["dlq", "redrive", "--help"]).output
+    superseded = command_reference.reference().partition(command_reference.SUPERSEDED)[2]
+    for flag in ("--canary", "--fail-fast", "--halt-at", "--halt-min"):
+        assert flag not in shown
+        assert f"| `{flag}" in superseded
+
+
+@pytest.mark.parametrize("path", STARTING_RUNS, ids=" ".join)
+def test_a_command_that_starts_a_run_lists_each_option_once_under_a_heading(
+    path: tuple[str, ...],
+) -> None:
+    shown = CliRunner().invoke(main, [*path, "--help"]).output
+    options = [each for each in OURS[path].params if isinstance(each, click.Option)]
+    listed = re.findall(r"(?m)^  (--[\w-]+)", shown.partition("\nWhich tasks:\n")[2])
+    assert sorted(listed) == sorted(["--help", *(o.opts[0] for o in options if not o.hidden)])
 
 
 def test_every_exit_status_has_a_meaning() -> None:
