@@ -12,7 +12,7 @@ from rdq_runner.cli.dead_letters.browse import say_if_cut
 from rdq_runner.cli.failing_runners import mention_failing_runners
 from rdq_runner.cli.flags import filter_options, trend_options
 from rdq_runner.cli.options import after_option, limit_option, reason_option
-from rdq_runner.cli.output.results import Output, wrapped
+from rdq_runner.cli.output.results import Output, say, wrapped
 from rdq_runner.cli.session import CommandSession, Row
 from rdq_runner.cli.typed import Word, duration, past
 from rdq_runner.operations import recovery
@@ -21,7 +21,7 @@ from rdq_runner.operations.statements import Arguments, filtered, query
 from rdq_runner.text.terminal import visible
 
 _CAUSE_COLUMNS: Final = (
-    *("cause", "failing", "dead", "queue", "handler", "lanes", "last_failed_at"),
+    *("fingerprint", "failing", "dead", "queue", "handler", "lanes", "last_failed_at"),
     *("error_type", "message"),
 )
 _STANDING_COLUMNS: Final = ("queue", "lane", "standing", "dead_letters", "retrying", "summary")
@@ -44,8 +44,8 @@ def causes(
     """Show what is wrong: failing and dead tasks, by cause.
 
     A failing task waits for a retry. Failures that differ only by a name are one cause, whose
-    message has <*>. Give --queue and --cause to 'retry-now' and to the 'dlq' commands. A
-    warning names any runner that fails with one of them where others succeed.
+    message has <*>. To select a cause in 'retry-now' and the 'dlq' commands, give --queue, and
+    its fingerprint as --cause. A warning names any runner that fails where others succeed.
 
     Below the table, it says how the three largest stand, and whether rdq is recovering them.
 
@@ -58,7 +58,9 @@ def causes(
     is_marked = output.is_table and not all(row["exact"] for row in rows)
     if is_marked:
         rows = [{**r, "failing": f"{'~' * (not r['exact'])}{r['failing']}".rjust(8)} for r in rows]
-    output.table(rows, _CAUSE_COLUMNS, session.now)
+    output.table(map(_for_people, rows) if output.is_table else rows, _CAUSE_COLUMNS, session.now)
+    if output.is_table and any(row["cause"] not in row["fingerprints"] for row in rows):
+        say("a cause with <*> folds several fingerprints; select it with --queue and --cause")
     if is_marked:
         click.echo("~ estimated from a sample, which may miss a rare cause", err=True)
     for row in rows[:_MOST_EXPLAINED] if output.is_table else ():
@@ -66,6 +68,11 @@ def causes(
     fingerprints = (each for row in rows for each in row["fingerprints"])
     mention_failing_runners(session, output, filter_.get("queue"), fingerprints)
     output.offer_more(rows, limit)
+
+
+def _for_people(cause: Row) -> Row:
+    """Give the released key ``cause`` the heading that it has in all other tables."""
+    return {"fingerprint" if name == "cause" else name: value for name, value in cause.items()}
 
 
 def _explain(session: CommandSession, output: Output, cause: Row, lane: object) -> None:

@@ -61,7 +61,7 @@ def _stop(
 
     It stops in all lanes, and in later outages too. To keep only some letters dead, use
     'task cancel', 'lane cancel' or 'dlq archive' instead. Failing tasks keep their own retries.
-    CAUSE is as 'rdq-runner causes' shows it, or a fingerprint. With --all-nodes, it stops on the
+    CAUSE is the fingerprint that 'rdq-runner causes' shows. With --all-nodes, it stops on the
     nodes that have this cause now.
 
     \b

@@ -31,7 +31,7 @@ _PAGE: Final = 10000
     "redrive_id",
     type=shortened_id("redrive"),
     metavar="ID",
-    help="Id of a bulk redrive.",
+    help="Run id of a redrive.",
 )
 @click.option("--who", metavar="TEXT", help="Name of the actor.")
 @click.option(

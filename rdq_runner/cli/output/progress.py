@@ -41,15 +41,16 @@ class Progress:
         self._live.stop()
 
     def update(self, done: int, description: str) -> None:
-        """Show how much is done, and a few words about it."""
+        """Show how much is done, and a few words about it. Without words, a pipe gets no line."""
         from rich.console import Group
 
         description = visible(description)
+        is_news = description and (done, description) != self._shown
         if self._is_screen:
             self._bar.update(self._task, completed=done)
             # The words have a line of their own, because they would leave no room for the bar.
             self._live.update(Group(self._bar, description), refresh=True)
-        elif (done, description) != self._shown and time.monotonic() >= self._quiet_until:
+        elif is_news and time.monotonic() >= self._quiet_until:
             self._quiet_until = time.monotonic() + self._pause
             of_total = "" if self._total is None else f" of {self._total}"
             click.echo(f"{done}{of_total}: {description}", err=True)

@@ -66,6 +66,8 @@ _OPTIONAL: Final = frozenset(
 _PERCENTAGES: Final = frozenset({"share", "halt_at"})
 # The time axis of a timeline is easier to read in absolute times.
 _ABSOLUTE_TIMES: Final = frozenset({"bucket_at"})
+# Released keys for which people read another name, so that one thing has one name in all tables.
+_HEADINGS: Final = {"redrive_id": "run_id", "purge_id": "run_id"}
 # Between two columns.
 _GAP: Final = 2
 
@@ -130,7 +132,7 @@ def screen_table(
     body = [line for place in range(len(rows)) for line in lines(place + 1)]
     rule = Constrain(Rule(style="none"), max(line.cell_len for line in header + body))
     if left_out := [name for name in columns if not any(name in names for names in layout)]:
-        body.append(Text(f"use --wide to also see {', '.join(left_out)}", "dim"))
+        body.append(Text(f"use --wide to also see {', '.join(map(_heading, left_out))}", "dim"))
     return Group(*header, rule, *body)
 
 
@@ -141,6 +143,7 @@ def record(row: Row, now: datetime, screen_width: int | None = None) -> "Text":
     """
     from rich.text import Text
 
+    row = {_heading(name): value for name, value in row.items()}
     width = max(map(len, row)) + _GAP
     lines = []
     for name, value in row.items():
@@ -195,8 +198,15 @@ def _cut(text: str, whole: bool) -> str:
 
 
 def _texts(rows: Sequence[Row], columns: Sequence[str], now: datetime) -> dict[str, list[str]]:
-    """Return the texts of each column, its name first."""
-    return {name: [name, *(cell_text(name, row[name], now) for row in rows)] for name in columns}
+    """Return the texts of each column, its heading first."""
+    return {
+        name: [_heading(name), *(cell_text(name, row[name], now) for row in rows)]
+        for name in columns
+    }
+
+
+def _heading(name: str) -> str:
+    return _HEADINGS.get(name, name)
 
 
 def _layout(texts: Mapping[str, Sequence[str]], screen_width: int) -> list[list[str]]:

@@ -26,6 +26,7 @@ from rdq_runner.operations.wording.runs import (
     by_reason,
     fate,
     has_ended_to_rest,
+    next_attempt,
     setback,
     still_dead,
     succeeded,
@@ -37,6 +38,8 @@ NO_PROGRESS_SECONDS: Final = 30.0
 """After so long without a change, a message says what the cause may be."""
 
 _STOPPED: Final = frozenset({"HALTED", "PAUSED", "CANCELLED"})
+# The reason of such a halt says how many tasks have failed, and whether of the same cause.
+_HALTS_BY_FAILURES: Final = frozenset({"too_many_failing", "too_many_died", "trial_failed"})
 _MOST_CAUSES: Final = 4
 _MOST_TASKS: Final = 8
 # The caller may see a run, but not act in its queues or on this server.
@@ -119,13 +122,15 @@ def warn_of_holds(held: Mapping[str, int]) -> None:
 def show_failures(run: Row) -> None:
     """Print to stderr why tasks of a redrive have failed again, and name some of them."""
     shown = run["failures"][:_MOST_CAUSES]
+    is_counted_by_state = _has_halted_by_failures(run) and len(shown) == 1
     for failure in shown:
         error = " ".join(
             ": ".join(filter(None, (failure["error_type"], failure["message"]))).split()
         )
         named = failure["task_ids"][: _MOST_TASKS // len(shown)]
         more = f" and {rest} more" if (rest := failure["count"] - len(named)) else ""
-        click.echo(wrapped(visible(f"{fate(failure)}: {error}"), 2, err=True), err=True)
+        label = "the error" if is_counted_by_state else fate(failure)
+        click.echo(wrapped(visible(f"{label}: {error}"), 2, err=True), err=True)
         click.echo(f"  {wrapped(' '.join(named) + more, 2, err=True)}", err=True)
     if rest := sum(failure["count"] for failure in run["failures"][_MOST_CAUSES:]):
         click.echo(f"and {rest} of further causes", err=True)
@@ -135,19 +140,49 @@ def show_failures(run: Row) -> None:
 
 def summary(run: Row, now: datetime) -> list[str]:
     """Return lines with the state of a run, its counts, and the tasks that are failing."""
+    doing = "recovering from" if run["options"].get("recovery") else "redriving"
+    cause = f"{doing} {run['cause']}" if run["verb"] == "redrive" and run["cause"] else None
+    if _has_halted_by_failures(run):
+        # `show_failures` has the error, and the state has counted the failures.
+        is_named = any(failure["same_cause"] for failure in run["failures"])
+        sentences = [None if is_named else cause, _state(run), _left_by_halt(run, now)]
+    else:
+        failing = setback(run, now) if run["retrying"] else None
+        sentences = [cause, _state(run), _counts(run), failing]
+    sentences.append(waits(run, now))
+    return [line for each in sentences if each for line in wrapped(visible(each), 2).splitlines()]
+
+
+def _has_halted_by_failures(run: Row) -> bool:
+    return run["state"] == "HALTED" and run["state_code"] in _HALTS_BY_FAILURES
+
+
+def _counts(run: Row) -> str:
     counts = f"{run['done']} of {run['matched']} {PAST[run['verb']]}"
-    is_recovery = run["options"].get("recovery")
     if run["verb"] == "redrive":
-        failed = "failed again" if is_recovery else "died again"
+        failed = "failed again" if run["options"].get("recovery") else "died again"
         counts += f": {run['succeeded']} {succeeded(run)}, {run['died']} {failed}"
         counts += "".join(f", {run[n]} {n}" for n in ("undecided", "cancelled") if run[n])
-    if run["skipped"]:
-        counts += f", {run['skipped']} skipped ({by_reason(run['skipped_why'])})"
-    doing = "recovering from" if is_recovery else "redriving"
-    cause = run["verb"] == "redrive" and run["cause"] and f"{doing} {run['cause']}"
-    failing = run["retrying"] and setback(run, now)
-    sentences = (cause, _state(run), counts, failing, waits(run, now))
-    return [line for each in sentences if each for line in wrapped(visible(each), 2).splitlines()]
+    return counts + _skipped(run)
+
+
+def _skipped(run: Row) -> str:
+    return f", {run['skipped']} skipped ({by_reason(run['skipped_why'])})" if run["skipped"] else ""
+
+
+def _left_by_halt(run: Row, now: datetime) -> str:
+    """Return "90 of 100 still to send; of those sent, all will be retried; next attempt is due"."""
+    fates = {
+        succeeded(run): run["succeeded"],
+        "died again": run["died"],
+        "will be retried": run["retrying"],
+        "undecided": run["undecided"] - run["retrying"],
+        "cancelled": run["cancelled"],
+    }
+    sent = (f"{'all' if n == run['done'] else n} {words}" for words, n in fates.items() if n > 0)
+    left = f"{run['remaining']} of {run['matched']} still to send{_skipped(run)}"
+    parts = (left, f"of those sent, {', '.join(sent)}", next_attempt(run, now))
+    return "; ".join(filter(None, parts))
 
 
 def _state(run: Row) -> str:
@@ -240,6 +275,8 @@ def _finished(run: Row) -> int:
 
 
 def _progress(run: Row, now: datetime) -> str:
+    if run["state"] == "HALTED":
+        return ""  # the summary follows at once
     reason = None if run["is_over"] else run["state_reason"]
     if run["verb"] != "redrive":
         return f"{run['remaining']} remain" + (f"; {reason}" if reason else "")
@@ -259,7 +296,9 @@ def _progress(run: Row, now: datetime) -> str:
 def _conclude(run: Row) -> Exit:
     """Say what to do next, and return the exit status."""
     if run["still_dead"]:
-        click.echo(f"to list them: rdq-runner dlq list --redrive {run['run_id']}", err=True)
+        click.echo(
+            f"to list those that died: rdq-runner dlq list --redrive {run['run_id']}", err=True
+        )
     if "resume" in run["controls"]:
         offer(run, "resume", "continue it")
         offer(run, "cancel")

@@ -33,13 +33,19 @@ def has_ended_to_rest(run: Row) -> bool:
 def setback(run: Row, now: datetime) -> str | None:
     """Return "5 of 5 failed again: KeyError, the same cause; next attempt in 2 min", or None."""
     words: str | None = run["setback"]
+    when = next_attempt(run, now)
+    return f"{words}; {when}" if when else words
+
+
+def next_attempt(run: Row, now: datetime) -> str | None:
+    """Say when the first of the tasks that have failed again is retried, if one is."""
     if run["next_attempt_at"] is None:
-        return words
+        return None
     minutes = (run["next_attempt_at"] - now).total_seconds() / 60
     if minutes <= 1:
-        return f"{words}; next attempt {'within a minute' if minutes > 0 else 'is due'}"
+        return f"next attempt {'within a minute' if minutes > 0 else 'is due'}"
     span = f"{ceil(minutes)} min" if minutes <= 120 else f"{minutes / 60:.0f} h"
-    return f"{words}; next attempt in {span}"
+    return f"next attempt in {span}"
 
 
 def fate(failure: Row) -> str:

@@ -60,7 +60,7 @@ def test_a_halt_shows_its_errors_first_and_keeps_its_bar(database: str, halted: 
         with Terminal(database, "redrive", command, halted, columns=80) as terminal:
             terminal.ended()
         shown = " ".join(" ".join(lines(terminal.output)).split())
-        assert shown.index("2 dead, another cause: E: m") < shown.index("the redrive is HALTED")
+        assert shown.index("the error: E: m") < shown.index("the redrive is HALTED")
         assert "TimeoutError" not in shown
         assert len(lines(terminal.output)) < 24
     assert "waiting for the canary" not in shown

@@ -51,13 +51,14 @@ def test_with_fail_fast_it_halts_at_the_first_failure_and_a_resume_tries_again(
         dead.tick()
         assert terminal.ended() == 6
     shown = lines(terminal.output)
-    assert "redriving KeyError in charge: no answer" in shown
+    assert "the error: KeyError: no answer" in shown
     assert "the redrive is HALTED: 2 of a canary of 2 failed again: KeyError, the same" in shown
     assert f"  {' '.join(sorted(failed))}" in shown
 
     [row] = json.loads(rdq("redrive", "list", "--json").stdout)
     assert row["cause"] == "KeyError in charge: no answer"
-    rdq("redrive", "resume", row["redrive_id"], "--yes")
+    resumed = rdq("redrive", "resume", row["redrive_id"], "--yes")
+    assert "redriving KeyError in charge: no answer" in resumed.stdout
     for count in (4, 6):
         dead.tick()
         assert dead.work(succeed=True) == count

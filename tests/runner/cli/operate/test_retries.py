@@ -113,6 +113,7 @@ def test_a_cause_is_listed_once_and_selected_whole(db: Connection, rdq: Rdq) -> 
     row, _, _ = json.loads(rdq("causes", "--json").stdout)
     assert (row["failing"], row["dead"], row["lanes"]) == (6, 0, 6)
     assert "sync tenant <*>" in rdq("causes").stdout
+    assert "select it with --queue and --cause" in rdq("causes").stderr
     rdq("retry-now", "--queue", "hooks", "--cause", row["cause"], "--yes")
     assert due(db) == 6
 
