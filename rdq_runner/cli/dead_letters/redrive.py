@@ -39,9 +39,10 @@ def redrive_dead_letters(
     values.
 
     With a filter, it shows what matches, warns of tasks that would probably die again, and asks for
-    confirmation. Tasks that die after the preview are not redriven. Cancelled tasks are left out,
-    unless you ask for them with --dead-reason CANCELLED or --task. 'runs revert' takes back what
+    confirmation. Tasks that die after the preview are not redriven. 'runs revert' takes back what
     has not run yet.
+
+    To include cancelled tasks, give --dead-reason CANCELLED or --task.
 
     Slow start tries a fix on ten tasks first. It is on when the command asks you at a terminal, and
     with --patch or --ids-from. In any other script, give --slow-start along with --yes.

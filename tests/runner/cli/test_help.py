@@ -83,9 +83,7 @@ def test_the_first_page_fits_a_screen_and_has_all_but_the_superseded_commands() 
     assert sorted([*listed, "redrive", "purge"]) == sorted(main.commands)
 
 
-def test_the_help_of_a_redrive_hides_what_slow_start_has_superseded_and_the_reference_has_it() -> (
-    None
-):
+def test_only_the_reference_has_the_options_that_slow_start_has_superseded() -> None:
     shown = CliRunner().invoke(main, ["dlq", "redrive", "--help"]).output
     superseded = command_reference.reference().partition(command_reference.SUPERSEDED)[2]
     for flag in ("--canary", "--fail-fast", "--halt-at", "--halt-min"):
