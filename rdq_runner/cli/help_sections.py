@@ -16,7 +16,7 @@ COMMON: Final = (
 )
 
 OF_RUNS: Final[Sections] = {
-    "Which tasks": (*(each.name for each in FILTERS), "listed", "everything"),
+    "Which tasks": (*(each.name for each in FILTERS), "status", "listed", "everything"),
     "How fast": ("slow_start", "per_second", "spread", "batch"),
     "Confirm and follow": (
         *("dry_run", "yes", "expected", "reason"),
