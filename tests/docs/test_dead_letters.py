@@ -19,9 +19,11 @@ from rdq_runner import Ambiguous, Handlers, Runner, Task
 from rdq_runner.cli.exits import Exit
 from rdq_runner.cli.program import main
 from tests.conftest import Connection
+from tests.runner.cli.operate.test_canary import fail_again
 from tests.support import night_page
 from tests.support.command_tree import EVERYTHING, parse
 from tests.support.dead_letters import Dead
+from tests.support.documents import blocks
 from tests.support.waiting import wait_until
 from tools.postgres import embedded_binaries
 
@@ -39,6 +41,8 @@ ACTIONS = {
     "purge_batch",
     "cancel",
 }
+ACTIONS_OF_PAGE = ACTIONS | {"pause_lane", "resume_lane", "note_cause"}
+ACTIONS_OF_PAGE |= {"start_archive", "archive", "start_restore", "restore"}
 ACTIONS_OF_COMMANDS = ACTIONS - {"purge"} | {"create_queue", "alter_queue", "start_cancel"}
 ACTIONS_OF_COMMANDS |= {"set_lane", "pause_lane", "resume_lane", "skip"}
 ACTIONS_OF_COMMANDS |= {"note_cause", "alter_redrive", "revert_redrive", "cancel_purge"}
@@ -283,7 +287,7 @@ def scene(db: Connection, database: str) -> Iterator[Scene]:
 @pytest.mark.parametrize(
     ("page", "actions"),
     [
-        (night_page.PAGE, ACTIONS | {"pause_lane", "resume_lane", "note_cause"}),
+        (night_page.PAGE, ACTIONS_OF_PAGE),
         (night_page.COMMANDS, ACTIONS_OF_COMMANDS),
     ],
 )
@@ -339,6 +343,19 @@ def test_each_statement_for_psql_does_what_it_says(scene: Scene, database: str) 
     finally:
         psql.close()
     assert scene.audited() == ACTIONS
+
+
+def test_a_halt_reads_as_the_page_shows(database: str, db: Connection) -> None:
+    dead = Dead(db)
+    dead.letters(100, error_type="KeyError")
+    [(run_id,)] = db.execute(
+        """select run_id from rdq.start_run('redrive', '{"queue": "payments"}')"""
+    )
+    fail_again(db)
+    dead.tick()
+    printed = CliRunner().invoke(main, ["runs", "show", str(run_id), "--dsn", database]).output
+    [shown] = blocks(night_page.PAGE, "text")
+    assert re.match(".*".join(map(re.escape, shown.split("…"))), printed, re.DOTALL), printed
 
 
 def plural(text: str) -> str:
