@@ -72,7 +72,7 @@ class Shell:
                 stderr=output,
                 start_new_session=True,
             )
-        if "rdq-runner run" in script and "--until-idle" not in script:
+        if re.search(r"rdq-runner run\b", script) and "--until-idle" not in script:
             wait_until(lambda: self._has_runner() or process.poll() is not None)
             os.killpg(process.pid, signal.SIGINT)
         elif "rdq-runner exporter" in script:
@@ -143,6 +143,26 @@ def test_the_exporter_serves_the_queues(shell: Shell, db: Connection) -> None:
     db.execute("select rdq.create_queue('payments')")
     [command] = blocks("docs/operate/deploy.md", "sh", "The exporter")
     assert "metrics are served" in shell.type(command.replace("9189", "0"))
+
+
+def test_the_runner_for_a_serverless_database_does_what_is_due_and_leaves_no_session(
+    shell: Shell, db: Connection, tmp_path: Path
+) -> None:
+    (tmp_path / "myapp/handlers.py").write_text(
+        f"{HANDLERS}handlers.handler('charge')(lambda task: None)"
+    )
+    db.execute("select rdq.create_queue('payments')")
+    db.execute("select rdq.submit('payments', 'charge', 'now')")
+    db.execute("select rdq.submit('payments', 'charge', 'later', run_at => now() + '1 hour')")
+    [command] = blocks("docs/operate/deploy.md", "sh", "Serverless databases")
+    shell.type(command)
+    statuses = db.execute("select status from rdq.tasks order by status").fetchall()
+    assert statuses == [("PENDING",), ("SUCCEEDED",)]
+    others = """
+        select from pg_stat_activity
+        where datname = current_database() and backend_type = 'client backend'
+          and pid <> pg_backend_pid()"""
+    wait_until(lambda: not db.execute(others).rowcount)
 
 
 def test_the_work_for_compose_fills_three_lanes(shell: Shell, db: Connection) -> None:
