@@ -47,7 +47,7 @@ def test_an_install_brings_what_its_page_needs(page, tmp_path):
     subprocess.run([sys.executable, "-m", "venv", tmp_path / "venv"], check=True)
     before = installs(TUTORIAL) if page == WEBHOOKS else []
     script = "\n".join([*before, *installs(page), f"cd {tmp_path}", NEEDS[page]])
-    variables = environment(tmp_path / "venv/bin")
+    variables = environment(tmp_path / "venv/bin") | {"URL": f"file://localhost{ROOT}"}
     done = subprocess.run(
         ["sh", "-ec", script], cwd=ROOT, env=variables, capture_output=True, text=True
     )
