@@ -162,7 +162,7 @@ etcd:
 	  micromamba create --yes --quiet --prefix $(CURDIR)/build/etcd --channel conda-forge etcd; }
 
 proto: .venv/contributing
-	$(BIN)/python -m grpc_tools.protoc -Iproto --descriptor_set_out=rdq_server/grpc/rdq.binpb rdq/v1/rdq.proto
+	$(BIN)/python -m grpc_tools.protoc -Iproto --descriptor_set_out=extras/rdq_server/grpc/rdq.binpb rdq/v1/rdq.proto
 
 clean:
 	rm -rf .venv build dist .mypy_cache .pytest_cache .ruff_cache .hypothesis

@@ -1,5 +1,5 @@
 """``python -m rdq_runner`` is the command ``rdq-runner``."""
 
-from rdq_runner.cli.program import main
+from rdq_runner.cli import main
 
 main()

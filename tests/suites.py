@@ -20,9 +20,10 @@ FIXTURES = {"chromium", "release_of", "start_pooler"}
 # files, so they may use packages outside the extra `test`.
 HEAVY = (
     # They need a browser, a proxy, another program, or another Python.
+    "admin/cli/doctor/test_command.py::*behind_a_pooler",
+    "admin/cluster/citus",
     "brokers",
     "calls",
-    "cluster/citus",
     "deploy",
     "docs/test_http.py",
     "docs/test_rq_dramatiq.py",
@@ -32,7 +33,6 @@ HEAVY = (
     "proof/test_model.py",
     "proof/test_outages.py",
     "runner/callbacks/test_grpc.py",
-    "runner/cli/doctor/test_command.py::*behind_a_pooler",
     "runner/database/test_pgbouncer.py",
     "runner/database/test_pooler_modes.py",
     "runner/schema/test_pooler.py",
@@ -51,7 +51,7 @@ HEAVY = (
     "surface/test_surface.py::test_other_tools_*",
     "test_revision.py",
     # They need plpgsql_check, pg_cron, ICU, XML, IPv6 or Linux.
-    "runner/cli/output/test_streams.py::test_a_full_disk_*",
+    "admin/cli/output/test_streams.py::test_a_full_disk_*",
     "runner/execution/test_children.py::test_nothing_outlives_a_runner_that_is_killed",
     "runner/monitoring/test_health.py::*ipv6*",
     "runner/schema/test_copies.py",
@@ -61,6 +61,20 @@ HEAVY = (
     "sql/test_bodies.py",
     # They take long.
     "acceptance",
+    "admin/certify",
+    "admin/cli/configuration/test_apply.py",
+    "admin/cli/configuration/test_options.py",
+    "admin/cli/dead_letters/test_edit.py",
+    "admin/cli/dead_letters/test_redrive.py",
+    "admin/cli/development/test_dev.py",
+    "admin/cli/doctor/test_snapshots.py",
+    "admin/cli/doctor/test_tables.py",
+    "admin/cli/operate/test_bulk.py",
+    "admin/cli/operate/test_redrives.py",
+    "admin/cli/output/test_streams.py",
+    "admin/cli/output/test_terminal.py",
+    "admin/cli/test_night.py",
+    "admin/cli/test_show_sql.py",
     "docs/test_administration.py",
     "docs/test_database_webhooks.py",
     "docs/test_dead_letters.py",
@@ -70,25 +84,12 @@ HEAVY = (
     "docs/test_shell.py",
     "docs/test_sql_handlers.py",
     "docs/test_tutorial.py",
+    "plugin",
     "runner/callbacks/test_deliveries.py",
     "runner/callbacks/test_inside.py",
     "runner/callbacks/test_lanes.py",
     "runner/callbacks/test_outcomes.py",
     "runner/callbacks/test_shortages.py",
-    "runner/certify",
-    "runner/cli/configuration/test_apply.py",
-    "runner/cli/configuration/test_options.py",
-    "runner/cli/dead_letters/test_edit.py",
-    "runner/cli/dead_letters/test_redrive.py",
-    "runner/cli/development/test_dev.py",
-    "runner/cli/doctor/test_snapshots.py",
-    "runner/cli/doctor/test_tables.py",
-    "runner/cli/operate/test_bulk.py",
-    "runner/cli/operate/test_redrives.py",
-    "runner/cli/output/test_streams.py",
-    "runner/cli/output/test_terminal.py",
-    "runner/cli/test_night.py",
-    "runner/cli/test_show_sql.py",
     "runner/execution/test_around.py",
     "runner/execution/test_attempts.py::*300_megabytes*",
     "runner/execution/test_children.py",
@@ -109,7 +110,6 @@ HEAVY = (
     "runner/schema/test_uninstall.py",
     "runner/test_otel.py",
     "runner/test_start.py",
-    "runner/testing/test_plugin.py",
     "runner/worker/test_claim_ahead.py",
     "runner/worker/test_recovery.py::*not_done_again[[]fast stop]",
     "runner/worker/test_recovery.py::*not_done_again[[]proxy that refuses]",
@@ -155,14 +155,14 @@ HEAVY = (
     "sql/races/test_statistics.py",
     "sql/races/test_strangers.py",
 )
-FRONT_ENDS = ("runner/cli", "runner/operations", "server/api", "server/console", "server/signin")
+FRONT_ENDS = ("admin/cli", "admin/operations", "server/api", "server/console", "server/signin")
 # No version of a Python package changes these, and the references are made with the locked ones.
 NOT_ON_MINIMUM = ("sql", "../pgtap_tests", "docs/test_reference.py")
 LEFT_OUT = {"core": HEAVY + FRONT_ENDS, "minimum": HEAVY + NOT_ON_MINIMUM}
 # Nothing else keeps a test out of CI.
 REASONS = ("large: ", "waits: ", "repeats: ")
 # The only skips that --no-skips lets pass: Debian has no package of .NET, and none of Citus.
-MAY_SKIP = ("examples/test_languages.py::*[[]csharp]", "cluster/citus/*")
+MAY_SKIP = ("examples/test_languages.py::*[[]csharp]", "admin/cluster/citus/*")
 
 LONG = tuple(
     f"tests/{name}" for name in ("calls", "proof", "acceptance", "sdks", "brokers", "examples")

@@ -12,8 +12,8 @@ from collections.abc import Iterator
 
 import click
 
-from rdq_runner.cli.exits import MEANINGS
-from rdq_runner.cli.program import main
+from rdq_admin.cli.exits import MEANINGS
+from rdq_admin.cli.program import main
 from tools.pages import FOLDER, table
 
 PATH = FOLDER / "commands.md"

@@ -16,7 +16,7 @@ from bench.contender import Grows
 from bench.figures import Figures
 from bench.payloads import batches, payloads
 from bench.stage import Stage
-from rdq_runner.cluster.install import install
+from rdq_admin.cluster.install import install
 from tools import citus
 
 TASKS: Final = 2_000

@@ -2,7 +2,7 @@
 --
 -- A value is read as it is meant, or refused with its name and the cause. PostgreSQL's own casts guess instead: '1,5 hours'
 -- is 29 hours, '6M' is six minutes, and false is a text. Commands need to read before they have a connection, so
--- rdq_runner/operations/parsing/times.py has the same rules for durations, and tests/runner/operations/test_durations.py
+-- extras/rdq_admin/operations/parsing/times.py has the same rules for durations, and tests/admin/operations/test_durations.py
 -- holds both to one table.
 
 create or replace function rdq._read_object(name text, given jsonb, kinds jsonb) returns jsonb

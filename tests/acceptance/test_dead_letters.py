@@ -17,7 +17,7 @@ from uuid import UUID
 import psycopg
 import pytest
 
-from rdq_runner.cli.exits import Exit
+from rdq_admin.cli.exits import Exit
 from tests.acceptance.bank import Bank
 from tests.acceptance.night import OnCall, Producer, Row, Stopwatch, submit
 from tests.conftest import Connection

@@ -20,7 +20,7 @@ from click.testing import CliRunner
 from psycopg.conninfo import make_conninfo
 from psycopg.types.json import Jsonb
 
-from rdq_runner.cli.program import main
+from rdq_admin.cli.program import main
 from tests.support.browsers import ENVIRONMENT, visitor, words
 from tests.support.forms import Forms, send
 from tests.support.servers import PASSWORD, Site

@@ -9,7 +9,7 @@ from uuid import uuid4, uuid5
 from click.testing import CliRunner
 from psycopg.types.json import Jsonb
 
-from rdq_runner.cli.program import main
+from rdq_admin.cli.program import main
 from tests.support.invariants import assert_conserved
 from tests.support.waiting import wait_until
 from tools.postgres import embedded_binaries

@@ -6,8 +6,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from click.testing import CliRunner
 
-from rdq_runner.cli.program import main
-from rdq_runner.operations.wording import brokers
+from rdq_admin.cli.program import main
+from rdq_admin.operations.wording import brokers
 from tests.brokers.contract import consumed, numbered
 from tests.brokers.intakes import PATIENCE, Intake, Letters
 from tests.brokers.test_redis import driver, redis_server  # noqa: F401

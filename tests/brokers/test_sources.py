@@ -6,7 +6,7 @@ import pytest
 
 from rdq_brokers import credentials, sources
 from rdq_brokers.adapter import Source
-from rdq_runner.cli.configuration.config_file import ConfigurationError, load
+from rdq_admin.cli.configuration.config_file import ConfigurationError, load
 from tests.support.commands import rdq_runner
 from tests.support.documents import blocks
 

@@ -10,7 +10,7 @@ import psycopg
 import pytest
 from click.testing import CliRunner
 
-from rdq_runner.cli import main
+from rdq_admin.cli import main
 from rdq_runner.database.mistakes import Misconfigured, diagnosed
 from rdq_runner.database.sessions import Database, Session
 from tests.deploy.conftest import NO_SERVER, Role

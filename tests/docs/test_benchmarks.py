@@ -46,7 +46,7 @@ def test_the_options_of_the_benchmark_are_valid() -> None:
     assert [options_of(shlex.split(arguments_of(line))) for line in LINES]
 
 
-# That of Citus is in tests/cluster/citus.
+# That of Citus is in tests/admin/cluster/citus.
 @pytest.mark.parametrize("line", [line for line in LINES if "citus" not in line], ids=arguments_of)
 @pytest.mark.thorough(reason="large: the whole benchmark, with its contenders")
 def test_a_command_measures_its_workloads(line: str, tmp_path: Path) -> None:

@@ -16,10 +16,10 @@ import pytest
 from click.testing import CliRunner
 
 from rdq_runner import Ambiguous, Handlers, Runner, Task
-from rdq_runner.cli.exits import Exit
-from rdq_runner.cli.program import main
+from rdq_admin.cli.exits import Exit
+from rdq_admin.cli.program import main
 from tests.conftest import Connection
-from tests.runner.cli.operate.test_canary import fail_again
+from tests.admin.cli.operate.test_canary import fail_again
 from tests.support import night_page
 from tests.support.command_tree import EVERYTHING, parse
 from tests.support.dead_letters import Dead

@@ -126,7 +126,7 @@ def test_a_thread_that_a_timed_out_coroutine_left_behind_does_not_delay_the_end(
     # https://github.com/python/cpython/issues/111358
     (tmp_path / "patient.py").write_text(
         "import importlib\nfrom tests.runner.ordeals import handlers\n"
-        "importlib.import_module('rdq_runner.cli.run').EXIT_HOOKS_SECONDS *= 1000\n"
+        "importlib.import_module('rdq_admin.cli.run').EXIT_HOOKS_SECONDS *= 1000\n"
     )
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
     queue.alter(ladder=["1 hour"])

@@ -177,7 +177,7 @@ def test_a_runner_starts_in_a_deleted_working_folder(
     folder.mkdir()
     # This happens when a deployment removes the folder of the previous one.
     program = (
-        "import os, sys; os.rmdir(os.getcwd()); from rdq_runner.cli import main;"
+        "import os, sys; os.rmdir(os.getcwd()); from rdq_admin.cli import main;"
         "main(sys.argv[1:], prog_name='rdq-runner')"
     )
     command = [sys.executable, "-c", program, "run", "--dsn", database, "--queue", "q"]

@@ -19,7 +19,7 @@ import psycopg
 import pytest
 from psycopg.conninfo import conninfo_to_dict
 
-from rdq_runner.certify.process import environment
+from rdq_admin.certify.process import environment
 from tests.support.commands import ROOT
 from tests.support.documents import blocks
 from tests.support.networks import Network

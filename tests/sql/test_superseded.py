@@ -18,8 +18,8 @@ OF_EVERY_FUNCTION = {
 OF_OLDER_ENTRANCES = {
     # They go through every function, or hold a released route, option or output to its function.
     "acceptance/test_entrances.py",
-    "runner/cli/operate/test_copied_names.py",
-    "runner/operations/test_limits.py",
+    "admin/cli/operate/test_copied_names.py",
+    "admin/operations/test_limits.py",
     "server/api/test_openapi.py",
     "sql/races/test_open_transactions.py",
     "sql/races/test_rights.py",
@@ -29,10 +29,10 @@ OF_OLDER_ENTRANCES = {
     "runner/schema/test_releases.py",
     "runner/schema/test_under_load.py",
     # They test a canary, which only the older calls start.
+    "admin/cli/development/test_until_idle.py",
+    "admin/cli/test_night.py",
+    "admin/cluster/citus/test_front.py",
     "brokers/test_redis.py",
-    "cluster/citus/test_front.py",
-    "runner/cli/development/test_until_idle.py",
-    "runner/cli/test_night.py",
     "sql/races/test_idle.py",
     # They test the results, plans and locks of older calls that are more than wrappers.
     "sql/model/lanes.py",

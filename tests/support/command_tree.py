@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import click
 
-from rdq_runner.cli.program import main
+from rdq_admin.cli.program import main
 
 Path = tuple[str, ...]
 

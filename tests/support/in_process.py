@@ -6,7 +6,7 @@ from pathlib import Path
 
 from click.testing import CliRunner
 
-from rdq_runner.cli.program import main
+from rdq_admin.cli.program import main
 
 
 def in_process(*arguments: str | Path, **environment: str) -> subprocess.CompletedProcess[str]:

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import click
 
-from rdq_runner.cli import main as rdq_runner
-from rdq_runner.cli.exits import Exit
+from rdq_admin.cli import main as rdq_runner
+from rdq_admin.cli.exits import Exit
 from rdq_server.command import main as rdq_server
 
 # A type is known by what it accepts, so that it can be replaced by one that accepts more.

@@ -10,7 +10,7 @@
 -- Citus copies what an application's view or function depends on to the nodes, over their own functions, unless it depends
 -- on a plain table. So the public functions have SQL-standard bodies, through which they depend on rdq.spread.
 --
--- The forms of submit that only call these functions are copied from a node, by rdq_runner/cluster/install.py.
+-- The forms of submit that only call these functions are copied from a node, by extras/rdq_admin/cluster/install.py.
 
 create table if not exists rdq.spread (queue text collate "C" primary key);
 

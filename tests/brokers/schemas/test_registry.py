@@ -16,7 +16,7 @@ from rdq_brokers.letters import Letter, Message
 from rdq_brokers.schemas import registry as client
 from rdq_brokers.schemas import wire
 from rdq_brokers.schemas.records import Records
-from rdq_runner.operations.wording import origins
+from rdq_admin.operations.wording import origins
 from tests.brokers.schemas.conftest import Schemas
 from tools.brokers.registry import LOGIN, Registry
 

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import psycopg
 import pytest
 
-from rdq_runner.cluster import install
+from rdq_admin.cluster import install
 from rdq_runner.schema import schema_files
 from rdq_runner.schema.migrate import migrate
 from rdq_runner.schema.uninstall import uninstall

@@ -11,7 +11,7 @@ import pytest
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from rdq_runner import migrate
-from rdq_runner.cli.doctor.command import examine
+from rdq_admin.cli.doctor.command import examine
 from rdq_runner.database.version import NEEDED_SCHEMA, REVISION
 from rdq_runner.schema import schema_files
 from rdq_runner.schema.bookkeeping import sha256

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import psycopg
 import pytest
 
-from rdq_runner.certify.scratch import scratch_database
+from rdq_admin.certify.scratch import scratch_database
 from rdq_runner.testing import temporary_database
 from tests.support.waiting import wait_until
 from tools.postgres import Server, embedded_binaries, system_binaries

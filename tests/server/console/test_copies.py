@@ -13,8 +13,8 @@ import pytest
 from click.testing import CliRunner, Result
 from psycopg.conninfo import make_conninfo
 
-from rdq_runner.cli import main
-from tests.runner.cli.doctor.conftest import primary, standby  # noqa: F401
+from rdq_admin.cli import main
+from tests.admin.cli.doctor.conftest import primary, standby  # noqa: F401
 from tests.runner.schema.ways import _binary
 from tests.support import tours
 from tests.support.browsers import ENVIRONMENT, visitor, words

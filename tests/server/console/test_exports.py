@@ -8,7 +8,7 @@ import httpx
 import pytest
 from click.testing import CliRunner, Result
 
-from rdq_runner.cli import main
+from rdq_admin.cli import main
 from tests.support.browsers import visitor, words
 from tests.support.letters import letter
 from tests.support.servers import Api, Site

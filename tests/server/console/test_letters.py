@@ -12,7 +12,7 @@ import pytest
 from click.testing import CliRunner
 from psycopg.types.json import Jsonb
 
-from rdq_runner.cli import main
+from rdq_admin.cli import main
 from tests.support.browsers import ENVIRONMENT, Tabs, visitor, words
 from tests.support.forms import Forms, send
 from tests.support.letters import fail_next, letter, stored

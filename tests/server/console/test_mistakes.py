@@ -10,8 +10,8 @@ import httpx
 import pytest
 
 import rdq_server
-from rdq_runner.operations.show_sql import pasteable
-from rdq_runner.operations.statements import Statement
+from rdq_admin.operations.show_sql import pasteable
+from rdq_admin.operations.statements import Statement
 from rdq_server.console import forms
 from rdq_server.http.streams import EVENTS, MOST_STREAMS_OF_A_CALLER
 from tests.support.browsers import ENVIRONMENT, KEY, session, visitor, words

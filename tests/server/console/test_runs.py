@@ -5,7 +5,7 @@ import re
 from concurrent.futures import ThreadPoolExecutor
 from html import unescape
 
-from rdq_runner.operations import runs
+from rdq_admin.operations import runs
 from tests.support.browsers import ENVIRONMENT, visitor, words
 from tests.support.incidents import Incident, link, send
 from tests.support.servers import Api, Site

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rdq_runner.operations.wording.stacks import parts
+from rdq_admin.operations.wording.stacks import parts
 
 PYTHON = """\
 Traceback (most recent call last):

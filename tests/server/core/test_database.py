@@ -18,7 +18,7 @@ from fastapi import FastAPI
 from psycopg.conninfo import make_conninfo
 
 import rdq_server
-from rdq_runner.operations.statements import IDENTITY, Statement, query
+from rdq_admin.operations.statements import IDENTITY, Statement, query
 from rdq_runner.testing.private_server import Server, embedded_binaries
 from rdq_server.core import exact_json, wakeups
 from rdq_server.core.database import Person, Token

@@ -9,8 +9,8 @@ import pytest
 from msgspec import Raw
 
 import rdq_server
-from rdq_runner.operations.parsing.exponents import MOST_DIGITS
-from rdq_runner.operations.statements import Statement
+from rdq_admin.operations.parsing.exponents import MOST_DIGITS
+from rdq_admin.operations.statements import Statement
 from rdq_server.core import errors, repeats
 from rdq_server.core.pipeline import Bound, Pipeline
 from tests.support.servers import Site

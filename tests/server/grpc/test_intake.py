@@ -41,7 +41,7 @@ def test_the_descriptor_is_compiled_from_the_source(tmp_path):
     run(*PROTOC, f"--descriptor_set_out={tmp_path}/rdq.binpb")
     fresh, committed = (
         descriptor_pb2.FileDescriptorSet.FromString((folder / "rdq.binpb").read_bytes())
-        for folder in (tmp_path, ROOT / "rdq_server/grpc")
+        for folder in (tmp_path, ROOT / "extras/rdq_server/grpc")
     )
     assert fresh == committed, "run make proto"
 

@@ -8,7 +8,7 @@ import pytest
 from google.protobuf.json_format import ParseDict
 from google.protobuf.message_factory import GetMessageClass
 
-from rdq_runner.operations import runs
+from rdq_admin.operations import runs
 from rdq_server.api.encoding import decoded_body
 from rdq_server.core.runs import NewRun, statement
 from rdq_server.grpc.messages import SERVICE, checked, flat

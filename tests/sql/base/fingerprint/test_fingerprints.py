@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from rdq_runner import Permanent, Transient
-from rdq_runner.operations.wording.stacks import is_application
+from rdq_admin.operations.wording.stacks import is_application
 from rdq_runner.tasks.outcomes import describe
 from tests.conftest import Connection
 

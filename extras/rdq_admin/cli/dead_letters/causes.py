@@ -1,0 +1,257 @@
+"""``rdq-runner causes``, and ``dlq`` standing, in-common, trends, versions, note(s), regroup."""
+
+from datetime import timedelta
+from math import ceil
+from typing import Final
+
+import click
+
+from rdq_admin.cli.all_nodes import for_all_nodes
+from rdq_admin.cli.command import command
+from rdq_admin.cli.dead_letters.browse import say_if_cut
+from rdq_admin.cli.failing_runners import mention_failing_runners
+from rdq_admin.cli.flags import filter_options, trend_options
+from rdq_admin.cli.options import after_option, limit_option, reason_option
+from rdq_admin.cli.output.results import Output, say, wrapped
+from rdq_admin.cli.session import CommandSession, Row
+from rdq_admin.cli.typed import Word, duration, past
+from rdq_admin.operations import recovery
+from rdq_admin.operations.parsing.times import Moment
+from rdq_admin.operations.statements import Arguments, filtered, query
+from rdq_runner.text.terminal import visible
+
+_CAUSE_COLUMNS: Final = (
+    *("fingerprint", "failing", "dead", "queue", "handler", "lanes", "last_failed_at"),
+    *("error_type", "message"),
+)
+_STANDING_COLUMNS: Final = ("queue", "lane", "standing", "dead_letters", "retrying", "summary")
+# Each costs two queries, and a few lines below the table.
+_MOST_EXPLAINED: Final = 3
+_SHARES: Final = ("share", "usual_share")
+_TREND_COLUMNS: Final = ("name", "count", "growing", "trend", "last_dead_at")
+_VERSION_COLUMNS: Final = ("code_version", "attempts", "successes", "at_least", "looked_back_to")
+_NOTE_COLUMNS: Final = ("fingerprint", "queue", "state", "resolved_in", "ticket_url", "note")
+_BARS: Final = "·▁▂▃▄▅▆▇█"
+
+
+@command(None, "causes")
+@filter_options
+@limit_option()
+@after_option
+def causes(
+    session: CommandSession, output: Output, filter_: Arguments, limit: int, after: str | None
+) -> None:
+    """Show what is wrong: failing and dead tasks, by cause.
+
+    A failing task waits for a retry. Failures that differ only by a name are one cause, whose
+    message has <*>. To select a cause in 'retry-now' and the 'dlq' commands, give --queue, and
+    its fingerprint as --cause. A warning names any runner that fails where others succeed.
+
+    Below the table, it says how the three largest stand, and whether rdq is recovering them.
+
+    \b
+    Example:
+      rdq-runner causes
+      rdq-runner causes --queue payments --since 2h
+    """
+    rows = session.rows(filtered("causes", session.resolved(filter_), max_rows=limit, after=after))
+    is_marked = output.is_table and not all(row["exact"] for row in rows)
+    if is_marked:
+        rows = [{**r, "failing": f"{'~' * (not r['exact'])}{r['failing']}".rjust(8)} for r in rows]
+    output.table(map(_for_people, rows) if output.is_table else rows, _CAUSE_COLUMNS, session.now)
+    if output.is_table and any(row["cause"] not in row["fingerprints"] for row in rows):
+        say("a cause with <*> folds several fingerprints; select it with --queue and --cause")
+    if is_marked:
+        click.echo("~ estimated from a sample, which may miss a rare cause", err=True)
+    for row in rows[:_MOST_EXPLAINED] if output.is_table else ():
+        _explain(session, output, row, filter_.get("lane"))
+    fingerprints = (each for row in rows for each in row["fingerprints"])
+    mention_failing_runners(session, output, filter_.get("queue"), fingerprints)
+    output.offer_more(rows, limit)
+
+
+def _for_people(cause: Row) -> Row:
+    """Give the released key ``cause`` the heading that it has in all other tables."""
+    return {"fingerprint" if name == "cause" else name: value for name, value in cause.items()}
+
+
+def _explain(session: CommandSession, output: Output, cause: Row, lane: object) -> None:
+    """Say on stderr how a cause stands and recovers, each in the first of its lanes."""
+    which = {"queue": cause["queue"], "fingerprints": cause["fingerprints"], "lane": lane}
+    lanes = session.rows(recovery.standing(which, 2))
+    lines = [f"\ncause {cause['cause']}" + (f" on {visible(output.node)}" if output.node else "")]
+    for row in (*lanes[:1], *session.rows(recovery.listed(which, 1))):
+        where = f"lane {row['lane']!r}: " if row["lane"] else ""
+        lines.append(f"  {wrapped(visible(where + row['summary']), 4, err=True)}")
+    if lanes[1:]:
+        words = "rdq-runner dlq standing --queue {queue} --cause {cause}".format_map(cause)
+        lines.append(f"  all lanes: {for_all_nodes(words) if output.node else words}")
+    click.echo("\n".join(lines), err=True)
+
+
+@command(None, "standing")
+@filter_options
+@limit_option()
+def standing(session: CommandSession, output: Output, filter_: Arguments, limit: int) -> None:
+    """Say for each lane whether a cause goes on or is over.
+
+    Give --queue and --cause, or --fingerprint. 'standing' is ONGOING, FIX_FAILED, UNKNOWN, or OVER
+    if it is probably over. The worst lanes come first.
+
+    \b
+    Example:
+      rdq-runner dlq standing --queue payments --cause 0123456789abcdef
+    """
+    rows = session.rows(recovery.standing(session.resolved(filter_), limit))
+    output.table(rows, _STANDING_COLUMNS, session.now)
+    output.offer_higher_limit(rows, limit)
+
+
+@command(None, "in-common", needs="inspector")
+@filter_options
+def in_common(session: CommandSession, output: Output, filter_: Arguments) -> None:
+    """Show what the payloads of failed tasks share.
+
+    It lists what is frequent among them, and rare among the successes of their handler. Give a
+    row to --where as FIELD=VALUE.
+
+    \b
+    Example:
+      rdq-runner dlq in-common --queue payments
+    """
+    rows = session.rows(filtered("dlq_in_common", session.resolved(filter_)))
+    for row in rows:
+        row |= {name: float(row[name]) for name in _SHARES if row[name] is not None}
+        if output.is_table:
+            row |= {name: f"{row[name]:5.0%}" for name in _SHARES if row[name] is not None}
+    if rows or not output.is_table:
+        output.table(rows, ("field", "value", *_SHARES), session.now)
+    else:
+        click.echo("nothing stands out")
+
+
+@command(None, "trends")
+@trend_options
+@click.option("--bucket", type=duration, metavar="DURATION", help="From 1h to 1d.  [default: 1h]")
+@click.option(
+    "--by", type=Word(["queue", "code-version"]), help="A row for each, not for each cause."
+)
+@limit_option()
+def trends(
+    session: CommandSession,
+    output: Output,
+    filter_: Arguments,
+    bucket: timedelta | None,
+    by: str | None,
+    limit: int,
+) -> None:
+    """Count deaths by the hour, also redriven or purged ones.
+
+    These counts have no lanes and messages; 'dlq timeline' can select by them.
+
+    They are kept for 90 days. Cancels count only with --dead-reason CANCELLED.
+
+    \b
+    Example:
+      rdq-runner dlq trends --queue payments --by code-version
+    """
+    filters = session.resolved(filter_)
+    group_by = by and by.replace("-", "_")
+    rows = session.query(
+        "dead_letter_trends", **filters, bucket=bucket, group_by=group_by, max_rows=limit
+    )
+    if output.is_table:
+        rows = [{**row, "trend": _sparkline(row["counts"])} for row in rows]
+    output.table(rows, _TREND_COLUMNS + (() if by else ("handler", "error_type")), session.now)
+    say_if_cut(rows)
+
+
+@command(None, "versions")
+@click.argument("queue")
+@click.option("--handler", help="Handler name.")
+@click.option("--since", type=past, metavar="TIME", help="Count from this time.  [default: 24h]")
+def versions(
+    session: CommandSession, output: Output, queue: str, handler: str | None, since: Moment | None
+) -> None:
+    """Count the attempts and successes of each code version.
+
+    Only the latest tasks are read. If there are more, the figures are marked as 'at least'.
+
+    \b
+    Example:
+      rdq-runner dlq versions payments --handler charge
+    """
+    rows = session.query(
+        "code_versions", queue=queue, handler=handler, since=session.resolve(since)
+    )
+    output.table(rows, _VERSION_COLUMNS, session.now)
+
+
+@command(None, "note", changes=True)
+@click.argument("queue")
+@click.argument("fingerprint")
+@click.option(
+    "--state",
+    type=Word(["OPEN", "ACKNOWLEDGED", "RESOLVED"]),
+    help="How far the cause has been dealt with.",
+)
+@click.option("--ticket-url", metavar="URL", help="Link to a ticket.")
+@click.option("--note", help="What others should know.")
+@click.option("--resolved-in", metavar="VERSION", help="Code version that has the fix.")
+def note(
+    session: CommandSession, output: Output, queue: str, fingerprint: str, **changes: str | None
+) -> None:
+    """Acknowledge or resolve a cause, or link it to a ticket.
+
+    What you leave out stays as it is. An empty text removes the link or the note.
+
+    \b
+    Example:
+      rdq-runner dlq note payments 0123456789abcdef --resolved-in v13
+    """
+    with session.transaction():
+        session.call("note_cause", queue=queue, fingerprint=fingerprint, **changes)
+        rows = session.query("cause_notes", queue=queue, fingerprints=[fingerprint])
+    output.table(rows, _NOTE_COLUMNS, session.now)
+
+
+@command(None, "notes")
+@click.option("--queue", help="Queue name.")
+@limit_option()
+def notes(session: CommandSession, output: Output, queue: str | None, limit: int) -> None:
+    """List the notes on causes, and show which causes have come back.
+
+    \b
+    Example:
+      rdq-runner dlq notes --queue payments
+    """
+    rows = session.query("cause_notes", queue=queue, max_rows=limit)
+    output.table(rows, _NOTE_COLUMNS, session.now)
+
+
+@command(None, "regroup", changes=True)
+@click.option("--queue", required=True, help="The queue whose dead letters to regroup.")
+@reason_option
+def regroup(session: CommandSession, output: Output, queue: str, reason: str | None) -> None:
+    """Group old dead letters by today's rule for causes.
+
+    Trends move along, and notes are copied. Each batch of 1,000 commits by itself, so it is safe to
+    interrupt the command and to repeat it. Dead letters that are locked are skipped.
+
+    \b
+    Example:
+      rdq-runner dlq regroup --queue payments --reason upgrade
+    """
+    totals = {"examined": 0, "regrouped": 0, "skipped": 0}
+    after = None
+    while True:
+        row = session.row(query("regroup", queue=queue, after=after, reason=reason))
+        totals = {name: total + row[name] for name, total in totals.items()}
+        if (after := row["page"]) is None:
+            break
+    output.record({"queue": queue, **totals}, session.now)
+
+
+def _sparkline(counts: list[int]) -> str:
+    most = max(counts)
+    return "".join(_BARS[ceil(count / most * (len(_BARS) - 1))] for count in counts)

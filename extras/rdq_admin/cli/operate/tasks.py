@@ -1,0 +1,266 @@
+"""``rdq-runner task``: shows a task in any state, says why it waits, and cancels tasks."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from datetime import datetime
+from shutil import get_terminal_size
+from typing import Final
+from uuid import UUID
+
+import click
+
+from rdq_admin.cli.command import command, shortened_id
+from rdq_admin.cli.exits import CommandError, Exit
+from rdq_admin.cli.help_sections import OF_RUNS
+from rdq_admin.cli.operate.search import search
+from rdq_admin.cli.options import (
+    after_option,
+    limit_option,
+    optional_task_id,
+    reason_option,
+    task_id_argument,
+)
+from rdq_admin.cli.output.results import Output
+from rdq_admin.cli.output.tables import broken, console, is_screen
+from rdq_admin.cli.output.times import absolute, relative
+from rdq_admin.cli.runs.act import act
+from rdq_admin.cli.runs.request import Request, request_options
+from rdq_admin.cli.session import CommandSession, Row
+from rdq_admin.cli.sources import mention_sources, mention_way_back
+from rdq_admin.cli.typed import Word
+from rdq_admin.operations import queries
+from rdq_admin.operations.wording import brokers
+from rdq_admin.operations.wording.answers import answer
+from rdq_admin.operations.wording.waiting import advice
+
+_TIMES: Final = {
+    "PENDING": "next_attempt_at",
+    "IN_FLIGHT": "lease_expires_at",
+    "SUCCEEDED": "finished_at",
+    "DEAD": "finished_at",
+}
+"""The column by which the tasks of each status are listed."""
+_STATES: Final = {"PENDING": ["waiting", "retrying"], "IN_FLIGHT": ["running"]}
+_LAST_ERROR: Final = ("last_error_type", "last_message")
+_RUNNING: Final = ("attempt_age", "handler", "attempts", "runner", "lease_expires_at")
+_IF_SET: Final = (
+    "sent_at",
+    "presumed",
+    "destination",
+    "claimed_at",
+    "attempt_age",
+    "recover_until",
+)
+
+
+@click.group()
+def task() -> None:
+    """Find, show and cancel tasks, or ask why one waits."""
+
+
+task.add_command(search)
+
+
+@command(task, "list")
+@click.argument("queue")
+@click.argument("status", type=Word([*_TIMES]), metavar="STATUS")
+@click.option("--lane", metavar="TEXT", help="Only the tasks that wait in this lane.")
+@limit_option(most=10000)
+@after_option
+def _list(
+    session: CommandSession,
+    output: Output,
+    queue: str,
+    status: str,
+    lane: str | None,
+    limit: int,
+    after: str | None,
+) -> None:
+    """List the tasks of a queue that have a status.
+
+    STATUS is PENDING, IN_FLIGHT, SUCCEEDED or DEAD. 'attempt_age' is how long a worker has been
+    running a task.
+
+    \b
+    Example:
+      rdq-runner task list payments PENDING
+    """
+    if lane is None:
+        rows = session.rows(queries.tasks(queue, status, limit, after))
+    elif status == "PENDING":
+        rows = session.rows(queries.lane_tasks(queue, lane, limit, after))
+    else:
+        raise click.UsageError("--lane needs the status PENDING; 'dlq list' has the dead letters")
+    when = ("sent_at", "destination") if any(row["sent_at"] for row in rows) else (_TIMES[status],)
+    columns = ("task_id", *when, "presumed", "attempts", "handler", "lane", *_LAST_ERROR)
+    if when == ("lease_expires_at",):
+        # In a pipe, the columns keep their places.
+        on_screen = ("task_id", *_RUNNING, "lane", *_LAST_ERROR)
+        columns = on_screen if is_screen(console()) else (*columns, "attempt_age", "runner")
+    if output.is_table:
+        rows = [{**_for_people(row), "attempts": _attempts(row)} for row in rows]
+    output.table(rows, columns, session.now)
+    if output.is_table:
+        mention_sources(session, queue)
+    output.offer_more(rows, limit)
+
+
+@command(task, "show")
+@click.argument("task_id", type=shortened_id("task"))
+def _show(session: CommandSession, output: Output, task_id: UUID) -> None:
+    """Show a task's status, attempts and last error.
+
+    \b
+    Example:
+      rdq-runner task show 01980000-0000-7000-8000-000000000000
+    """
+    row = _find(session, task_id)
+    if output.is_table:
+        row = _for_people(row)
+        row["attempt_count"] = _attempts(row)
+        del row["attempt_limit"]
+        if (reason := row.pop("limit_reason")) != "EXHAUSTED":
+            row["attempt_count"] += f", the limit for {reason}"
+        row = {name: value for name, value in row.items() if value or name not in _IF_SET}
+        for attempt in session.query("history", task_id=task_id, max_rows=1):
+            row |= {"answer": said} if (said := answer(attempt["detail"])) else {}
+    output.record(row, session.now)
+    if output.is_table:
+        mention_way_back(session, task_id)
+
+
+@command(task, "why")
+@click.argument("task_id", type=shortened_id("task"))
+def _why(session: CommandSession, output: Output, task_id: UUID) -> None:
+    """Say why a task is not running, and what you can do.
+
+    With --json, it prints a row for each cause, and none if the task does not wait.
+
+    \b
+    Example:
+      rdq-runner task why 01980000-0000-7000-8000-000000000000
+    """
+    row = _find(session, task_id)
+    causes = session.query("why_waiting", task_id=task_id)
+    if output.is_table:
+        output.record({name: row[name] for name in ("status", "queue", "lane")}, session.now)
+        if row["status"] == "DEAD":
+            dead = session.call("envelope", task_id=task_id, brief=True)["dead"]
+            if dead and dead.get("archived_at"):
+                causes = [{"cause": "archived", "until": None, "detail": {}}]
+        elif row["presumed"]:
+            causes = [{"cause": "presumed", "until": None, "detail": {}}]
+        for source in session.rows(queries.sources(row["queue"])) if row["sent_at"] else ():
+            words = brokers.sent(row, source, session.now)
+            causes = [{"cause": "sent", "until": None, "detail": {"words": words}}]
+            if words := session.call("awaited", task_id=task_id):
+                causes.append({"cause": "awaited", "until": None, "detail": {"words": words}})
+        if row["recover_until"] and row["status"] != "IN_FLIGHT":
+            detail = {"time": absolute(row["recover_until"])}
+            causes = [*causes, {"cause": "recovering", "until": None, "detail": detail}]
+        elif row["status"] == "DEAD" and not causes:
+            recover = session.row(queries.queue_settings(row["queue"]))["recover"]
+            names = ("DEAD", "not_recovering") if recover else ()
+            causes = [{"cause": name, "until": None, "detail": {}} for name in names]
+        click.echo(f"\n{_explanation(row, causes, session.now)}")
+    else:
+        output.table(causes, (), session.now)
+
+
+@command(task, "settle", changes=True)
+@task_id_argument
+@click.argument("outcome", type=Word(["SUCCEEDED", "FAILED"]), metavar="OUTCOME")
+@reason_option
+def _settle(
+    session: CommandSession, output: Output, task_id: UUID, outcome: str, reason: str | None
+) -> None:
+    """Say what became of a message at its broker.
+
+    OUTCOME is SUCCEEDED or FAILED. A failed one is a dead letter again, also if its success was
+    presumed.
+
+    \b
+    Example:
+      rdq-runner task settle 01980000-0000-7000-8000-000000000000 SUCCEEDED
+    """
+    status = session.call(
+        "settle_task", task_id=task_id, succeeded=outcome == "SUCCEEDED", reason=reason
+    )
+    output.answer(_find(session, task_id), session.now, f"task {task_id} is {status}")
+
+
+@command(task, "cancel", changes=True, sections=OF_RUNS)
+@optional_task_id
+@request_options("cancel")
+@click.option(
+    "--status",
+    type=Word([*_STATES]),
+    help="Only tasks that wait (PENDING), or only those that are running (IN_FLIGHT).",
+)
+def _cancel(
+    session: CommandSession,
+    output: Output,
+    task_id: UUID | None,
+    request: Request,
+    status: str | None,
+) -> Exit | None:
+    """Cancel tasks that may still run.
+
+    They become dead letters. A worker that runs such a task loses its claim. A message that is
+    back at its broker is not recalled. Dead letters that recovery may still send count as
+    retrying, and then stay dead.
+
+    With a filter, it shows how many tasks match and asks for confirmation. Tasks that are submitted
+    after that are not cancelled. With --lane, running tasks are left alone unless you ask for them.
+
+    \b
+    Example:
+      rdq-runner task cancel 01980000-0000-7000-8000-000000000000 --reason mistake
+      rdq-runner task cancel --queue mails --handler newsletter --since 1h
+    """
+    if status and "states" in request.filters:
+        raise click.UsageError("--status cannot be combined with --state")
+    if status:
+        request = replace(request, filters=request.filters | {"states": _STATES[status]})
+    if task_id is None and "lane" in request.filters:
+        return act(session, output, request.taking(*_STATES["PENDING"]), "ids")
+    if task_id is None:
+        return act(session, output, request)
+    session.call("cancel", task_id=task_id, **request.for_one_task())
+    said = f"task {task_id} is cancelled, and is a dead letter"
+    undo = f"to run it again: rdq-runner dlq redrive {task_id}"
+    output.answer(_find(session, task_id), session.now, said, undo)
+    return None
+
+
+def _explanation(task: Row, causes: Sequence[Row], now: datetime) -> str:
+    """Return a paragraph for each row of ``rdq.why_waiting``, with commands to paste."""
+
+    def lines(cause: Row) -> Iterator[str]:
+        when, width = cause["until"] and relative(cause["until"], now), get_terminal_size().columns
+        for place, text in enumerate(advice(task, cause, when)):
+            yield from [f"  {text}"] if place % 2 else broken(text, width)
+
+    causes = causes or [{"cause": task["status"], "until": None, "detail": {}}]
+    return "\n\n".join("\n".join(lines(cause)) for cause in causes)
+
+
+def _for_people(row: Row) -> Row:
+    """Leave out the lease of a task that is back at its broker, which has no real end."""
+    return {**row, "lease_expires_at": None} if row["sent_at"] else row
+
+
+def _attempts(row: Row) -> str:
+    """Write how many attempts a task has used, of those that it gets if it goes on failing so."""
+    return "{attempt_count} of {attempt_limit}".format_map(row)
+
+
+def _find(session: CommandSession, task_id: UUID) -> Row:
+    for row in session.rows(queries.task(task_id)):
+        return row
+    raise CommandError(
+        f"task {task_id} does not exist",
+        Exit.NOTHING,
+        "Perhaps it was never submitted to this database, it was purged, or it is in a queue that"
+        f" you may not see. To find out: rdq-runner audit --task {task_id}",
+    )

@@ -1,0 +1,212 @@
+"""Reads the lists of task ids that people save or pipe: all of the ids, or none.
+
+A list is JSON, records with a line for each field, or a table. Where a row could have several ids,
+only the name ``task_id`` says which is meant. An error names the line, but repeats no cell.
+"""
+
+import csv
+import json
+import re
+from collections.abc import Iterator, Sequence
+from typing import IO, Any, Final
+from uuid import UUID
+
+from rdq_admin.operations.parsing import files, ids
+
+_MOST_BYTES: Final = 100 * 1024 * 1024
+_JSON: Final = re.compile(r'\s*(?:\[\s*[]["{]|\{\s*"[^"]*"\s*:)')
+_SPACE: Final = re.compile(r"\s*")
+_PART_OF_ID: Final = re.compile("[0-9a-f]{8}-[0-9a-f]{4}|[0-9a-f]{20}", re.IGNORECASE)
+# A line of psql's expanded display, or of --wide.
+_FIELD: Final = re.compile(r"(?:[|│] )?(task_id|id)(?: *[|│] *| {2,}|$)(.*?)[ |│]*")
+# What psql, spreadsheets and rdq write around the rows.
+_FRAME: Final = re.compile(
+    r'[-+=:|,;"\s─-╿]*|\(\d+ \w+\)|sep=.|Time: \d.*|use --wide .*|[-+─-╿]*\[ RECORD \d+ \].*'
+)
+_COLUMNS: Final = "  "
+_DELIMITERS: Final = ("|", "│", "\t", ";", ",", _COLUMNS)
+_ANY_DELIMITER: Final = re.compile(r"[|│\t;]|(?<=\S) {2,}(?=\S)")
+
+_Row = tuple[int, list[str]]
+
+
+def read_ids(file: IO[bytes]) -> list[UUID]:
+    """Read the ids in their order, with repetitions.
+
+    :raises ValueError: with the cause and the line.
+    """
+    # Files that were joined have a byte order mark in the middle.
+    text = files.decoded(files.read(file, _MOST_BYTES)).replace("\ufeff", "")
+    if _JSON.match(text):
+        return [*_from_json(text)]
+    lines = re.split(r"\r*\n|\r", text)
+    first = next((n for n, line in enumerate(lines) if _PART_OF_ID.search(line)), len(lines))
+    # Above a heading may be a title.
+    for start, line in enumerate(lines[:first]):
+        if "[ RECORD " in line:
+            break
+        for delimiter in _DELIMITERS:
+            names = [_name(cell) for cell in _split(line, delimiter)]
+            if len(names) > 1 and _id_name(names):
+                return [*_from_table(lines, start, delimiter)]
+        if _id_name([_name(line)]):
+            return [*_from_bare_rows(lines, start + 1)]
+    fields = map(_FIELD.fullmatch, lines[first : first + 100])
+    if any(field and _is_id(field[2]) for field in fields):
+        return [*_from_records(lines)]
+    return [*_from_bare_rows(lines, 0)]
+
+
+def _from_json(text: str) -> Iterator[UUID]:
+    """Read an array of ids or of objects, or JSON Lines."""
+    decoder = json.JSONDecoder(object_pairs_hook=_id_members, parse_int=float)
+    number = end = 0
+    while (end := _end_of_space(text, end)) < len(text):
+        try:
+            value, end = decoder.raw_decode(text, end)
+        except json.JSONDecodeError as error:
+            raise ValueError(f"line {error.lineno} is not JSON, or is cut off") from None
+        except RecursionError:
+            raise ValueError("it is nested too deeply") from None
+        for item in value if isinstance(value, list) else [value]:
+            number += 1
+            if item == ():
+                raise ValueError(f"item {number} has no member task_id")
+            yield _the_id(item if isinstance(item, tuple) else [item], f"item {number}")
+
+
+def _end_of_space(text: str, start: int) -> int:
+    space = _SPACE.match(text, start)
+    return space.end() if space else start
+
+
+def _id_members(pairs: list[tuple[str, Any]]) -> tuple[Any, ...]:
+    """Keep of an object only what it has as its task id."""
+    names = [_name(name) for name, _ in pairs]
+    wanted = _id_name(names)
+    return tuple(value for name, (_, value) in zip(names, pairs, strict=True) if name == wanted)
+
+
+def _from_records(lines: list[str]) -> Iterator[UUID]:
+    fields = [_FIELD.fullmatch(line) for line in lines]
+    wanted = _id_name([_name(field[1]) for field in fields if field])
+    values: list[str] = []
+    for number, (line, field) in enumerate(zip(lines, fields, strict=True), 1):
+        if field and _name(field[1]) == wanted:
+            values.append(field[2])
+            found = _the_id(values, f"line {number}")
+            if len(values) == 1:
+                yield found
+        elif not line.startswith((" ", "|", "│")) and _is_frame(line):
+            values = []
+
+
+def _from_table(lines: list[str], start: int, delimiter: str) -> Iterator[UUID]:
+    """Read the rows below the heading in the line `start`."""
+    heading = [_name(cell) for cell in _split(lines[start], delimiter)]
+    places = [place for place, name in enumerate(heading) if name == _id_name(heading)]
+    is_screen = delimiter == _COLUMNS and any(line.startswith("─") for line in lines[: start + 5])
+    rows = (
+        _quoted_rows(lines, start + 1, delimiter)
+        if delimiter in "\t;,"
+        else ((n, _split(line, delimiter)) for n, line in enumerate(lines, 1) if n > start + 1)
+    )
+    for number, cells in rows:
+        line = lines[number - 1]
+        values = [cells[place] if place < len(cells) else "" for place in places]
+        # psql marks a cell that goes on in the next line, and rdq indents the rest of a row.
+        goes_on = delimiter in "|│" and re.search(r"[+↵](?:[|│]|$)", lines[number - 2])
+        if (goes_on and not "".join(values).strip()) or (is_screen and line.startswith(" ")):
+            continue
+        if not _is_id(values[0]) and (_is_frame(line) or [*map(_name, cells)] == heading):
+            continue
+        if len(cells) != len(heading) and places != [0] and sum(map(_is_id, cells)) > 1:
+            raise ValueError(
+                f"line {number} has {len(cells)} columns and the heading {len(heading)},"
+                " so it is not clear which id is the task's"
+            )
+        if any(map(_is_id, cells[len(heading) :])) and delimiter != _COLUMNS:
+            raise ValueError(f"line {number} has an id in a column that has no heading")
+        yield _the_id(values, f"line {number}")
+
+
+def _from_bare_rows(lines: list[str], start: int) -> Iterator[UUID]:
+    """Read rows whose columns have no names. Each must have one id, and in the same column."""
+    column = None
+    joined = [_ANY_DELIMITER.sub(",", line) for line in lines]
+    for number, cells in _quoted_rows(joined, start, ","):
+        line = lines[number - 1]
+        found = _ids_by_column(cells)
+        if not found and (_is_frame(line) or _id_name([_name(line)])):
+            continue
+        if not found and 0 not in (found := _ids_by_column(line.split())):
+            raise ValueError(
+                f"line {number} has no whole task id, and is no heading with a column task_id"
+            )
+        (place, task_id), *others = found.items()
+        if others:
+            raise ValueError(
+                f"line {number} has several ids; give one a line, or a heading with task_id"
+            )
+        if column not in (None, place):
+            raise ValueError(
+                f"line {number} has its id in another column than the lines above it;"
+                " give a heading with task_id"
+            )
+        column = place
+        yield task_id
+
+
+def _ids_by_column(cells: list[str]) -> dict[int, UUID]:
+    digits = (ids.digits(cell) if len(cell) >= 32 else "" for cell in cells)
+    return {place: UUID(found) for place, found in enumerate(digits) if len(found) == 32}
+
+
+def _quoted_rows(lines: list[str], start: int, delimiter: str) -> Iterator[_Row]:
+    """Yield the rows of CSV, each with the number of its first line."""
+    rest = (f"{line}\n" for line in lines[start:])
+    reader = csv.reader(rest, delimiter=delimiter, skipinitialspace=True)
+    number = start + 1
+    try:
+        for cells in reader:
+            # A quote that is only a part of a message would swallow the rows up to the next one.
+            for line in lines[number : start + reader.line_num]:
+                if any(map(_is_id, line.split(delimiter))):
+                    raise ValueError(f"line {number} opens a quote, and further ids are within it")
+            yield number, cells
+            number = start + reader.line_num + 1
+    except csv.Error as error:
+        raise ValueError(f"line {number}: {error}") from None
+
+
+def _split(line: str, delimiter: str) -> list[str]:
+    return re.split(" {2,}", line.strip()) if delimiter == _COLUMNS else line.split(delimiter)
+
+
+def _name(cell: str) -> str:
+    """Return ``Task ID``, ``taskId`` and ``"task_id"`` as the same name."""
+    return re.sub(r"""[-_\s"'`\u200b]""", "", cell.lower())
+
+
+def _id_name(names: Sequence[str]) -> str | None:
+    """Return the name that holds the task's id. In an envelope and in ``rdq.task``, that is id."""
+    if "taskid" in names:
+        return "taskid"
+    return "id" if "id" in names and not any("task" in name for name in names) else None
+
+
+def _is_frame(line: str) -> bool:
+    return _FRAME.fullmatch(line.strip()) is not None
+
+
+def _is_id(cell: str) -> bool:
+    return len(cell) >= 32 and len(ids.digits(cell)) == 32
+
+
+def _the_id(values: Sequence[Any], where: str) -> UUID:
+    if not all(isinstance(value, str) and _is_id(value) for value in values):
+        raise ValueError(f"{where} has no whole task id")
+    found, *others = {ids.whole_id(value) for value in values}
+    if others:
+        raise ValueError(f"{where} has task_id twice, with different ids")
+    return found

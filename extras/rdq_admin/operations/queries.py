@@ -1,0 +1,244 @@
+"""The statements that are more than one call: they read views, join, or choose columns."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Final
+from uuid import UUID
+
+from rdq_runner.database.enumerations import OPEN_REDRIVE_STATES
+from rdq_admin.operations.statements import Arguments, Statement, json_object, query, select
+
+_EXACT_COUNTS: Final = "rdq.queue_stats join rdq.queue_health(exact => true) using (queue)"
+# The aggregates give a task that does not run its row.
+_ATTEMPT: Final = (
+    "lateral (select max(claimed_at) as claimed_at, max(attempt_age) as attempt_age"
+    " from rdq.running_tasks where task_id = t.task_id and t.status = 'IN_FLIGHT') r"
+)
+
+QUEUES: Final = Statement(f"select * from {_EXACT_COUNTS} order by queue")
+PAUSED_QUEUES: Final = Statement("select queue from rdq.queues where paused_at is not null")
+RUNNERS: Final = Statement("select * from rdq.runners order by alive desc, runner", name="runners")
+TOKENS: Final = Statement("select * from rdq.tokens")
+LANE_TROUBLES: Final = ("dead_head", "breaker", "failing", "paused", "retry_after")
+"""The states of a lane that is stopped or failing, the worst first."""
+SETTINGS: Final = """(
+  select q.*, s.settings ->> 'dedupe_while' as dedupe_while,
+    nullif(s.settings -> 'recover', 'null') as recover
+  from rdq.queues q join rdq.queue_settings s using (queue)
+) q"""
+"""The view ``rdq.queues``, and the settings for which it has no column."""
+
+
+def queue(queue: str) -> Statement:
+    """Return the settings of a queue, and count its tasks by state."""
+    text = f"select * from {SETTINGS} join ({_EXACT_COUNTS}) using (queue) where queue = %(queue)s"
+    return Statement(text, {"queue": queue})
+
+
+def queue_overview(queue: str | None = None) -> Statement:
+    """Return the settings and the recent counts of one queue, or of all."""
+    which = "order by queue" if queue is None else "where queue = %(queue)s"
+    counts = "join rdq.queue_overview() using (queue) join rdq.queue_health() using (queue)"
+    text = f"select * from {SETTINGS} {counts} {which}"
+    return Statement(text, {"queue": queue}, "queue_overview")
+
+
+def queue_settings(queue: str) -> Statement:
+    """Return the settings of a queue, or no row. It counts nothing."""
+    text = f"select * from {SETTINGS} where queue = %(queue)s"
+    return Statement(text, {"queue": queue}, "queue_settings")
+
+
+def sources(queue: str | None = None) -> Statement:
+    """Return the queues that a broker fills, or one. It counts nothing."""
+    columns = "queue, broker, returns, return_window, seen_at, alive, oldest_sent_age, unheard"
+    which = "order by queue" if queue is None else "where queue = %(queue)s"
+    return Statement(f"select {columns} from rdq.sources {which}", {"queue": queue}, "sources")
+
+
+def known_queue(queue: str) -> Statement:
+    """Return a row if the queue exists, or if the audit mentions it."""
+    return Statement(
+        "select 1 as known where exists (select from rdq.queues where queue = %(queue)s)"
+        " or exists (select from rdq.audit_log where queue = %(queue)s)",
+        {"queue": queue},
+    )
+
+
+def event_senders(queue: str) -> Statement:
+    """Return the other queues whose ``on_dead`` or ``on_event`` names a queue."""
+    return Statement(
+        "select queue from rdq.queues where queue <> %(queue)s"
+        " and %(queue)s in (on_dead ->> 'queue', on_event ->> 'queue') order by queue",
+        {"queue": queue},
+    )
+
+
+def lanes(queue: str | None, blocked: bool, max_rows: int) -> Statement:
+    """Return lanes with their health: the stopped and the failing first, then the longest."""
+    conditions = [] if queue is None else ["queue = %(queue)s"]
+    if blocked:
+        conditions.append("blocked_by is not null")
+    values = {"queue": queue, "blocked": blocked, "max_rows": max_rows}
+    worst = f"array_position('{{{','.join(LANE_TROUBLES)}}}', state)"
+    order = f"{worst}, waiting desc, oldest_due_at, queue, lane"
+    return _page("lanes", conditions, values, ", rdq.lane_health(queue, lane)", order)
+
+
+def lane(queue: str, lane: str) -> Statement:
+    """Return the status and the health of one lane."""
+    status = query("lane_status", queue=queue, lane=lane)
+    return replace(status, text=f"{status.text}, rdq.lane_health(%(queue)s, %(lane)s)")
+
+
+def fingerprints_of(filters: Arguments) -> Statement:
+    """Return the ``fingerprints`` of a filter's ``cause``, so that several calls agree on them."""
+    text = "select fingerprints from rdq.queues, rdq.find_cause(queue, %(cause)s)"
+    which = {name: filters.get(name) for name in ("queue", "cause")}
+    return Statement(f"{text} where queue = %(queue)s and cause = lower(%(cause)s)", which)
+
+
+def lane_of(task_id: UUID) -> Statement:
+    """Return the queue and the lane of a task, if it has a lane."""
+    text = "select queue, lane from rdq.tasks where task_id = %(id)s and lane is not null"
+    return Statement(text, {"id": task_id})
+
+
+def cancelled_in_lane(queue: str, lane: str) -> Statement:
+    """Count the cancelled tasks among the dead letters of a lane."""
+    return Statement(
+        "select count(*) as cancelled from rdq.dead_letters"
+        " where queue = %(queue)s and lane = %(lane)s and dead_reason = 'CANCELLED'",
+        {"queue": queue, "lane": lane},
+    )
+
+
+def task(task_id: UUID) -> Statement:
+    """Return the status of a task."""
+    until = "select max(recover_until) as recover_until from rdq.recovering_tasks"
+    rows = f"rdq.tasks t, rdq.attempt_limit(t.task_id), {_ATTEMPT}"
+    rows += f", ({until} where task_id = %(id)s) u"
+    return Statement(f"select * from {rows} where task_id = %(id)s", {"id": task_id}, "task")
+
+
+def statuses(task_ids: Sequence[UUID]) -> Statement:
+    """Return a row for each id; its queue and status are null if there is no such task."""
+    task = "lateral (select queue, status from rdq.tasks where task_id = g.id limit 1) t"
+    text = f"select id::text, t.* from unnest(%(ids)s::uuid[]) g (id) left join {task} on true"
+    return Statement(text, {"ids": [*task_ids]})
+
+
+def tasks(queue: str, status: str, max_rows: int, after: str | None) -> Statement:
+    """Return a page of the tasks of a queue that have a status."""
+    page = query("tasks", queue=queue, status=status, max_rows=max_rows, after=after)
+    # The function is released, and cannot gain the later columns of the view. Only the tasks of a
+    # source are looked up for them; the aggregates give the others their row.
+    later = (
+        "select max(sent_at) as sent_at, coalesce(bool_or(presumed), false) as presumed,"
+        " max(destination) as destination from rdq.tasks"
+        " where task_id = t.task_id and (select true from rdq.sources s where s.queue = t.queue)"
+    )
+    more = f"rdq.attempt_limit(t.task_id), lateral ({later}) v, {_ATTEMPT}"
+    return replace(page, text=f"{page.text} t, {more}")
+
+
+def lane_tasks(queue: str, lane: str, max_rows: int, after: str | None) -> Statement:
+    """Return a page of the tasks that wait in a lane, with the columns of `tasks`."""
+    arguments = {"queue": queue, "lane": lane, "max_rows": max_rows, "after": after}
+    page = select("t.*, a.*, r.*, w.page from ", "lane_tasks", arguments)
+    task = "lateral (select * from rdq.tasks where task_id = w.task_id limit 1) t"
+    return replace(page, text=f"{page.text} w, {task}, rdq.attempt_limit(w.task_id) a, {_ATTEMPT}")
+
+
+def attempts(task_id: UUID, max_rows: int, after: int | None) -> Statement:
+    """Return a page of the attempts of a task, oldest first."""
+    conditions = [] if after is None else ["attempt_no > %(after)s"]
+    values = {"task_id": task_id, "max_rows": max_rows, "after": after}
+    # The function would otherwise read every stack of a long history for each page.
+    values |= {"before": min((after or 0) + max_rows + 1, 2**31 - 1)}
+    arguments = "(%(task_id)s, %(max_rows)s::integer, %(before)s::integer)"
+    return _page("history", conditions, values, arguments, order="attempt_no")
+
+
+def since_of_newest(filters: Arguments, count: int) -> Statement:
+    """Return the `since` that narrows a filter to its newest dead letters."""
+    arguments = {"filter": json_object(filters), "max_rows": count}
+    return select("min(dead_at) as since from ", "dlq_list", arguments)
+
+
+def known_run(run_id: UUID, verb: str) -> Statement:
+    """Return a row if there is a run of this verb."""
+    text = "select 1 as known from rdq.runs where run_id = %(id)s and verb = %(verb)s"
+    return Statement(text, {"id": run_id, "verb": verb})
+
+
+def purges(max_rows: int, after: UUID | None = None, states: Sequence[str] = ()) -> Statement:
+    """Return a page of the bulk purges, newest first."""
+    conditions = [] if after is None else ["purge_id < %(after)s"]
+    conditions += ["state = any (%(states)s)"] if states else []
+    return _page("purges", conditions, {"max_rows": max_rows, "after": after, "states": [*states]})
+
+
+def purge_status(purge_id: UUID) -> Statement:
+    """Return one bulk purge, or no row."""
+    return Statement("select * from rdq.purges where purge_id = %(id)s", {"id": purge_id}, "purges")
+
+
+def redrives(states: list[str], max_rows: int, after: UUID | None = None) -> Statement:
+    """Return a page of the bulk redrives with the names of their causes, newest first."""
+    conditions = ["state = any (%(states)s)"] if states else []
+    if after is not None:
+        key = "began_at, redrive_id"
+        conditions.append(f"({key}) < (select {key} from rdq.redrive_status(%(after)s))")
+    values = {"states": states, "max_rows": max_rows, "after": after}
+    return _page("redrives", conditions, values, ", rdq.cause_name(filter) as cause")
+
+
+def open_redrives(max_rows: int) -> Statement:
+    """Return the newest of the bulk redrives that have not finished."""
+    return redrives([*OPEN_REDRIVE_STATES], max_rows)
+
+
+def redrive_progress(redrive_id: UUID) -> Statement:
+    """Return one bulk redrive, with what has gone wrong with its tasks."""
+    status = query("redrive_status", redrive_id=redrive_id)
+    parts = ("progress", "outlook", "slow_start")
+    more = (f", rdq.redrive_{part}(redrive_id => %(redrive_id)s)" for part in parts)
+    return replace(status, text=status.text + "".join(more))
+
+
+def audit(conditions: Arguments, max_rows: int, after: int | None) -> Statement:
+    """Return a page of the audit, with the verb of each row."""
+    arguments = {**conditions, "max_rows": max_rows, "after": after}
+    return select("*, rdq.audit_verb(action) as verb from ", "audit_log", arguments)
+
+
+def audit_without_payloads(conditions: Arguments, max_rows: int, after: int | None) -> Statement:
+    """Return a page of the audit without the payloads of edits, which can be large."""
+    columns = (
+        "id::text, at, actor, action, queue, task_id, redrive_id, filter, affected, reason,"
+        " before - 'payload' as before, after - 'payload' as after, login,"
+        " rdq.audit_verb(action) as verb from "
+    )
+    return select(columns, "audit_log", {**conditions, "max_rows": max_rows, "after": after})
+
+
+def last_edit(task_id: UUID, audit_id: int | None) -> Statement:
+    """Return the audit row of a task's last edit, or of this one. It has the replaced values."""
+    conditions = [
+        "task_id = %(task_id)s",
+        "action = 'redrive'",
+        "before ?| '{payload,content_type,headers}'",
+        *([] if audit_id is None else ["id = %(audit_id)s"]),
+    ]
+    values = {"task_id": task_id, "audit_id": audit_id, "max_rows": 1}
+    return _page("audit_log", conditions, values, order="id desc")
+
+
+def _page(
+    name: str, conditions: list[str], values: Arguments, joined: str = "", order: str = ""
+) -> Statement:
+    where = " where " + " and ".join(conditions) if conditions else ""
+    order_by = f" order by {order}" if order else ""
+    text = f"select * from rdq.{name}{joined}{where}{order_by} limit %(max_rows)s"
+    return Statement(text, values, name)

@@ -1,0 +1,169 @@
+"""Runs: the one way in which the command line and the server act on many tasks.
+
+`FILTERS` and `OPTIONS` repeat ``rdq.run_parameters()``, because help texts, forms and the OpenAPI
+document are made without a connection. Every interface takes its fields from here, and a test
+holds the lists against SQL.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Final, Literal, get_args
+from uuid import UUID
+
+from rdq_runner.database.enumerations import DEAD_REASONS
+from rdq_admin.operations.statements import Arguments, Statement, json_object, query
+from rdq_runner.tasks.outcomes import ErrorClass
+
+Verb = Literal["redrive", "cancel", "archive", "restore", "purge"]
+VERBS: Final[tuple[Verb, ...]] = get_args(Verb)
+TASK_STATES: Final = ("waiting", "retrying", "running", "dead", "archived", "succeeded")
+
+Kind = Literal[
+    "text",
+    "list of texts",
+    "uuid",
+    "list of uuids",
+    "date or time",
+    "duration",
+    "number",
+    "whole number",
+    "boolean",
+    "patch",
+]
+
+
+@dataclass(frozen=True)
+class Parameter:
+    """A key of a run's filter or options.
+
+    :param choices: the only values that it may have, if there are few.
+    :param verbs: the verbs that take it.
+    """
+
+    name: str
+    kind: Kind
+    help: str
+    choices: tuple[str, ...] = ()
+    verbs: tuple[Verb, ...] = VERBS
+
+
+def _of_redrive(*parameters: Parameter) -> tuple[Parameter, ...]:
+    return tuple(replace(parameter, verbs=("redrive",)) for parameter in parameters)
+
+
+FILTERS: Final = (
+    Parameter("queue", "text", "Queue name."),
+    Parameter("handler", "text", "Handler name."),
+    Parameter("lane", "text", "Lane name."),
+    Parameter("cause", "text", "Cause, with all its fingerprints. Needs the queue."),
+    Parameter("fingerprint", "text", "Fingerprint of the last error."),
+    Parameter("fingerprints", "list of texts", "Any of these fingerprints."),
+    Parameter("error_type", "text", "Type of the last error; * matches any text, ? one character."),
+    Parameter("error_class", "text", "Class of the last error.", get_args(ErrorClass)),
+    Parameter("dead_reason", "text", "Why the task died.", DEAD_REASONS),
+    Parameter(
+        "message",
+        "text",
+        "Text within the first 200 characters of the last error's message; case-sensitive.",
+    ),
+    Parameter(
+        "where",
+        "text",
+        "Field of the payload: currency=NOR, or 'a.b=(absent) and c=1'. Needs the queue.",
+    ),
+    Parameter("since", "date or time", "Died or last failed at or after this time."),
+    Parameter("until", "date or time", "Died or last failed before this time."),
+    Parameter("redrive_id", "uuid", "Only tasks that died again after this redrive."),
+    Parameter("task_ids", "list of uuids", "Only these tasks."),
+    Parameter("states", "list of texts", "Only tasks in these states.", TASK_STATES),
+)
+"""For a cancel, `since` and `until` limit the time of the submit."""
+
+OPTIONS: Final = (
+    Parameter("reason", "text", "Why; for the audit."),
+    Parameter("request_id", "text", "Start at most one run with this text."),
+    Parameter("seen_at", "date or time", "The time of your preview."),
+    Parameter("seen_count", "whole number", "How many tasks your preview matched."),
+    *_of_redrive(
+        Parameter(
+            "slow_start",
+            "boolean",
+            "Send ten tasks first and more as they succeed; halt if half of them fail.",
+        ),
+        Parameter("per_second", "number", "Send at most so many tasks a second."),
+        Parameter("spread", "duration", "Send the tasks evenly over this time."),
+        Parameter(
+            "patch",
+            "patch",
+            "Change only these members of each JSON payload; null removes one."
+            " An array is replaced whole.",
+        ),
+        Parameter("to_queue", "text", "Move to this queue, permanently."),
+        Parameter("to_handler", "text", "Move to this handler, permanently."),
+        Parameter("to_handler_version", "text", "Run with this version of the handler."),
+        Parameter(
+            "out_of_order",
+            "boolean",
+            "Redrive even if later tasks of a strict lane may have run already.",
+        ),
+    ),
+)
+
+
+def preview(verb: Verb, given: Arguments, task_ids: Sequence[UUID] | None = None) -> Statement:
+    """Return what `start` would do with the same arguments."""
+    return _call("preview_run", verb, given, task_ids)
+
+
+def start(
+    verb: Verb,
+    given: Arguments,
+    task_ids: Sequence[UUID] | None = None,
+    max_tasks: int | None = None,
+) -> Statement:
+    """Start a run.
+
+    :param given: its filters and options together; a patch is JSON text.
+    :param task_ids: a list that may be too long for the filter of that name.
+    :param max_tasks: the size of the first step.
+    """
+    return _call("start_run", verb, given, task_ids, max_tasks=max_tasks)
+
+
+def status(run_id: UUID) -> Statement:
+    """Return all that is known of a run."""
+    return query("run_status", run_id=run_id)
+
+
+def listed(
+    verbs: Sequence[str], states: Sequence[str], max_rows: int, after: UUID | None = None
+) -> Statement:
+    """Return a page of runs, newest first; of all verbs or states if none is given."""
+    values = {"verbs": [*verbs], "states": [*states], "max_rows": max_rows, "after": after}
+    conditions = [
+        *(["verb = any (%(verbs)s)"] if verbs else []),
+        *(["state = any (%(states)s)"] if states else []),
+        *(
+            ["(began_at, run_id) < (select began_at, run_id from rdq.run_status(%(after)s))"]
+            if after
+            else []
+        ),
+    ]
+    where = f" where {' and '.join(conditions)}" if conditions else ""
+    text = f"select * from rdq.runs, rdq.cause_name(filter) as cause{where} limit %(max_rows)s"
+    return Statement(text, values, "runs")
+
+
+def _call(
+    function: str, verb: Verb, given: Arguments, task_ids: Sequence[UUID] | None, **more: object
+) -> Statement:
+    options = dict(given)
+    filters = {each.name: options.pop(each.name) for each in FILTERS if each.name in options}
+    return query(
+        function,
+        verb=verb,
+        filter=json_object(filters),
+        options=json_object(options),
+        task_ids=None if task_ids is None else [*task_ids],
+        **more,
+    )

@@ -1,0 +1,21 @@
+"""Dead letters that are put aside."""
+
+from typing import Any, Final
+
+from rdq_admin.operations.statements import filtered
+from rdq_server.console.page import Page, Routes, View
+
+
+async def browse(page: Page) -> View:
+    """List what is archived, by cause and one by one."""
+    filters = page.filters()
+
+    async def later() -> dict[str, Any]:
+        groups, at, _ = await page.counted(filtered("archived_groups", filters, max_rows=26))
+        letters = await page.listed("archived_letters", filters)
+        return {"groups": groups[:25], "cut": groups[25:], "counted_at": at, **letters}
+
+    return View("archive.html", "Archive", later=later)
+
+
+ROUTES: Final[Routes] = {"GET /archive": browse}

@@ -1,0 +1,55 @@
+"""The first page: the state of things in one look."""
+
+from typing import Any, Final
+
+from rdq_admin.operations import queries
+from rdq_admin.operations.statements import Statement, filtered, query
+from rdq_server.console import charts
+from rdq_server.console.page import Page, Routes, View, unless_slow
+from rdq_server.console.pages.causes import described
+from rdq_server.console.pages.runs import UNFINISHED
+from rdq_server.core.database import Row
+
+CAUSES: Final = 6
+TROUBLED: Final = ("dead_head", "breaker", "failing", "paused", "retry_after")
+
+
+async def overview(page: Page) -> View:
+    """Show what needs attention first."""
+    span = charts.span(page, None)
+
+    async def later() -> dict[str, Any]:
+        queues = (await page.counted(queries.queue_overview())).rows
+        by_queue, *_ = await page.counted(
+            query("dead_letter_trends", group_by="queue", max_rows=1000)
+        )
+        causes = await _unless_slow(page, filtered("causes", {}))
+        # What is happening now comes before what is only large.
+        first = sorted(causes or [], key=lambda cause: not (cause["growing"] or cause["failing"]))
+        unfinished, runners, sources = await page.read(
+            UNFINISHED, queries.RUNNERS, queries.sources()
+        )
+        lanes = await _unless_slow(page, queries.lanes(None, False, 100))
+        return {
+            "queues": sorted(
+                queues, key=lambda q: (not q["paused"], -q["failed"] - q["retrying"], q["queue"])
+            ),
+            "trends": {trend["name"]: trend for trend in by_queue},
+            "causes": causes and await described(page, first[:CAUSES], span),
+            "dying_of": sum(cause["growing"] for cause in first),
+            "unfinished": unfinished,
+            "sources": sources,
+            "runners": [runner for runner in runners if runner["alive"]],
+            "lanes": lanes and [lane for lane in lanes if lane["state"] in TROUBLED][:5],
+            "findings": await _unless_slow(page, query("doctor")),
+        }
+
+    return View("overview.html", "Overview", later=later, live=5, span=span)
+
+
+async def _unless_slow(page: Page, statement: Statement) -> list[Row] | None:
+    counted = await unless_slow(page.counted(statement))
+    return counted and counted.rows
+
+
+ROUTES: Routes = {"GET /": overview}

@@ -1,0 +1,41 @@
+"""A stack and the beginnings of payloads, for a page that lists the tasks of one cause.
+
+The statements go through ``rdq.tasks``, so a task that has just been purged is no error.
+"""
+
+from typing import Final
+from uuid import UUID
+
+from rdq_admin.operations.parsing.payloads import unframed
+from rdq_admin.operations.statements import Statement
+from rdq_server.console.page import Page, unless_slow
+from rdq_server.core.database import Row
+
+_PAYLOADS: Final = (
+    "select task_id, payload, truncated from rdq.tasks, rdq.payload(task_id, 200)"
+    " where task_id = any (%(task_ids)s)"
+)
+_LAST_ATTEMPT: Final = (
+    "select t.task_id, h.stack, h.detail, rdq.cause_kind(t.task_id) as kind"
+    " from rdq.tasks t, rdq.history(t.task_id, 1) h where t.task_id = %(task_id)s"
+)
+
+
+async def last_attempt(page: Page, tasks: list[Row]) -> Row | None:
+    """Return how the first of these tasks has failed last."""
+    if not tasks:
+        return None
+    rows = await page.rows(Statement(_LAST_ATTEMPT, {"task_id": tasks[0]["task_id"]}))
+    return next(iter(rows), None)
+
+
+async def payloads(page: Page, tasks: list[Row]) -> dict[UUID, str]:
+    """Return one line for each payload that the visitor may see. Redacting long ones is slow."""
+    ids = [task["task_id"] for task in tasks if page.may("inspector", task["queue"])]
+    rows = ids and await unless_slow(page.rows(Statement(_PAYLOADS, {"task_ids": ids})))
+    return {row["task_id"]: _line(row) for row in rows or ()}
+
+
+def _line(row: Row) -> str:
+    text = unframed(bytes(row["payload"])).decode(errors="backslashreplace")
+    return " ".join(text.split()) + ("…" if row["truncated"] else "")

@@ -1,0 +1,71 @@
+"""Reads the filter and the options of a run from a request, by the lists of `runs`."""
+
+from collections.abc import Callable
+from datetime import UTC, datetime
+from typing import Any, Final
+
+from rdq_admin.operations import runs
+from rdq_admin.operations.parsing import ids, times
+from rdq_server.console.page import LISTS, Page
+from rdq_server.console.text import decoded
+from rdq_server.core.database import Row
+from rdq_server.http.problems import Problem
+
+_EXACT: Final = ("queue", "handler", "error_class", "dead_reason", "fingerprint", "cause", "lane")
+
+
+def selection(page: Page) -> Row:
+    """Return the filter and the ticked rows. It always has an `until` that is not in the future."""
+    page.require("operator", page.get("queue"))
+    # As in a link from a template whose variable was not set. A form sends its empty fields too.
+    if not (all(page.query.values()) or page.get("typed_filter")):
+        raise Problem(400, "a filter in the address is empty", "Give it a value, or remove it.")
+    others = (*LISTS, "ticked", "typed_filter", "out_of_order", "seen_count", "preview")
+    lists = {name: values for name in LISTS if (values := _listed(page, name))}
+    return page.seen(others=others) | lists | ticked(page)
+
+
+def ticked(page: Page) -> Row:
+    """Return the ticked rows as a filter."""
+    try:
+        task_ids = [*map(ids.whole_id, _listed(page, "task_ids"))]
+    except ValueError:
+        raise Problem(400, "the id of a ticked task is not valid") from None
+    if page.get("ticked") and not task_ids:
+        raise Problem(400, "no dead letter is ticked", "Go back and tick at least one.")
+    return {"task_ids": task_ids} if task_ids else {}
+
+
+def options(page: Page) -> Row:
+    """Return the options of a form. A browser omits an unticked box, so ``boxes`` names them."""
+    readers: dict[runs.Kind, Callable[[str], Any]] = {
+        "text": str,
+        "patch": lambda typed: typed.removeprefix("\ufeff"),
+        "number": float,
+        "whole number": int,
+        "boolean": lambda typed: bool(("no", "yes").index(typed)),
+        "duration": times.duration,
+        "date or time": page.moment,
+    }
+    given = {each.name: page.parse(each.name, readers[each.kind]) for each in runs.OPTIONS}
+    unticked = {name: False for name in page.form.get("boxes", "").split() if name in given}
+    return unticked | {name: value for name, value in given.items() if value not in (None, "")}
+
+
+def seen_at(page: Page) -> datetime:
+    """Return when the page of a button was shown. A form that does not say has seen nothing."""
+    return page.parse("seen_at", page.moment) or datetime.fromtimestamp(0, UTC)
+
+
+def overlapping(unfinished: list[Row], filters: Row) -> list[Row]:
+    """Leave out the runs that are plainly about other tasks. Only a preview counts them."""
+
+    def may_overlap(other: Row) -> bool:
+        return all(filters.get(name) in (None, other[name]) for name in _EXACT if name in other)
+
+    return [run for run in unfinished if may_overlap(decoded(run["filter"]))]
+
+
+def _listed(page: Page, name: str) -> list[str]:
+    given = page.query.getlist(name) + page.form.getlist(name)
+    return " ".join(given).replace(",", " ").split()

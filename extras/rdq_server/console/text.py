@@ -1,0 +1,133 @@
+"""How values become text. Whatever a template prints passes through `safe`, and is then escaped."""
+
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final
+
+import msgspec
+from markupsafe import Markup, escape
+
+from rdq_admin.operations.parsing import times
+from rdq_runner.text.terminal import visible
+
+MOST_CHARACTERS: Final = 70_000
+_UNITS: Final = (("d", 86400, 2), ("h", 3600, 1), ("min", 60, 1))
+
+
+def safe(value: object) -> object:
+    """Bound a text, and spell out the characters that could hide or reorder a part of it."""
+    if isinstance(value, Markup):
+        return value
+    return visible(clip(value, MOST_CHARACTERS), keep="\n\t")
+
+
+def clip(value: object, most: int = 200) -> str:
+    """Return the beginning of a text. None is empty."""
+    text = "" if value is None else str(value)
+    return text if len(text) <= most else f"{text[:most]}…"
+
+
+def quoted(text: str | None) -> str:
+    """Return a stranger's text as one line of code for a chat, where it can mention nobody."""
+    return "`" + " ".join(clip(text, 300).replace("`", "'").split()) + "`" if text else ""
+
+
+def exact(text: str | None) -> Markup:
+    """Only escape a text: for a field whose value is sent back."""
+    return escape(text or "")
+
+
+def number(value: float | None) -> str:
+    """Return ``4,120``."""
+    return "" if value is None else f"{value:,.3f}".rstrip("0").rstrip(".")
+
+
+def plural(count: int, noun: str) -> str:
+    """Return ``1 task`` or ``4,120 tasks``."""
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
+
+
+def percent(share: float) -> str:
+    """Return ``12%``. Only nothing is 0%, and only everything is 100%."""
+    return "<1%" if 0 < share < 0.01 else ">99%" if 0.99 < share < 1 else f"{share:.0%}"
+
+
+def duration(span: timedelta | float | None) -> str:
+    """Return a time span, or seconds, in one unit."""
+    if span is None:
+        return ""
+    seconds = abs(span.total_seconds() if isinstance(span, timedelta) else span)
+    for unit, size, least in _UNITS:
+        if seconds >= size * least:
+            return f"{seconds // size:,.0f} {unit}"
+    return f"{seconds * 1000:.0f} ms" if 0 < seconds < 1 else f"{int(seconds)} s"
+
+
+def relative(moment: datetime, now: datetime) -> str:
+    """Return ``5 min ago`` or ``in 2 h``, as console.js does."""
+    if -2 < (now - moment).total_seconds() < 60:
+        return "just now"
+    return f"{duration(now - moment)} ago" if moment < now else f"in {duration(moment - now)}"
+
+
+def utc(moment: datetime | str) -> str:
+    """Return a time with its zone. One from JSON is a text, and may be ``-infinity``."""
+    if isinstance(moment, str):
+        try:
+            return utc(datetime.fromisoformat(moment))
+        except (ValueError, OverflowError):
+            return moment
+    return f"{moment.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
+
+
+def moment(text: str) -> datetime:
+    """Read a time from JSON."""
+    return datetime.fromisoformat(text)
+
+
+def sentence(text: str) -> str:
+    """Make a sentence of a message of the database."""
+    return text[:1].upper() + text[1:].removesuffix(".") + "."
+
+
+def decoded(column: object) -> Any:
+    """Read a JSON column, unless it is read. Fractions are rounded, so this is not for payloads."""
+    return msgspec.json.decode(column) if isinstance(column, msgspec.Raw) else column
+
+
+def setting(value: object) -> str:
+    """Return a setting or a JSON column without rounding it. An empty one is an empty text."""
+    match value:
+        case timedelta():
+            seconds = value.total_seconds()
+            whole = (f"{seconds / size:g} {unit}" for unit, size, _ in _UNITS if not seconds % size)
+            return next(whole, f"{number(seconds)} s")
+        case msgspec.Raw():
+            return "" if bytes(value) in (b"{}", b"[]") else bytes(value).decode()
+        case list():
+            return ", ".join(map(setting, value))
+        case bool() | float():
+            return str(value).lower().removesuffix(".0")
+    return "" if value is None else str(value)
+
+
+def interval(text: str) -> str:
+    """Return an interval from JSON, such as ``72:00:00``, as `setting` does."""
+    return setting(times.duration(text))
+
+
+FILTERS: Final = (
+    setting,
+    interval,
+    clip,
+    quoted,
+    exact,
+    number,
+    plural,
+    percent,
+    duration,
+    relative,
+    utc,
+    moment,
+    sentence,
+    decoded,
+)

@@ -1,5 +1,0 @@
-"""The command line `rdq-runner`. `program` lists its commands, and where each one is."""
-
-from rdq_runner.cli.program import main
-
-__all__ = ["main"]

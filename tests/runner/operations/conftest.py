@@ -1,5 +1,0 @@
-"""Commands run in this process here too."""
-
-from tests.runner.cli.conftest import _no_variables, dead, rdq
-
-__all__ = ["_no_variables", "dead", "rdq"]
