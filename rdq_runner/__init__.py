@@ -35,7 +35,7 @@ from rdq_runner.tasks.events import (
     MoreCausesEvent,
     RedriveEvent,
 )
-from rdq_runner.tasks.handlers import Handlers, HandlersError
+from rdq_runner.handlers import Handlers, HandlersError
 from rdq_runner.tasks.outcomes import Ambiguous, Cancelled, MalformedPayload, Permanent, Transient
 from rdq_runner.tasks.reports import Report
 from rdq_runner.tasks.task import Task

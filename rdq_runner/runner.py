@@ -85,7 +85,7 @@ from rdq_runner.monitoring.health import Health
 from rdq_runner.monitoring.monitor import Monitor
 from rdq_runner.monitoring.registry import Entry
 from rdq_runner.tasks.executors import Routes
-from rdq_runner.tasks.handlers import Handlers, after_hooks
+from rdq_runner.handlers import Handlers, after_hooks
 from rdq_runner.tasks.leases import Lease, Leases
 from rdq_runner.tasks.outcomes import Failure, Outcome, Release
 from rdq_runner.tasks.running import tell_children

@@ -19,7 +19,7 @@ from rdq_runner.django import backend
 from rdq_runner.django.backend import Backend, framework, loaded, update
 from rdq_runner.django.databases import ConnectionCleanup
 from rdq_runner.tasks.arguments import stored_call
-from rdq_runner.tasks.handlers import Handlers
+from rdq_runner.handlers import Handlers
 from rdq_runner.tasks.reports import Report
 from rdq_runner.tasks.task import Task
 

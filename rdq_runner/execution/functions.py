@@ -17,7 +17,8 @@ from rdq_runner.execution.timeouts import Overdue, TimeLimits, TooManyOverdue
 from rdq_runner.execution.transactions import Transactions
 from rdq_runner.tasks.attempts import attempt, version_mismatch
 from rdq_runner.tasks.executors import Finish
-from rdq_runner.tasks.handlers import Handlers, Registration
+from rdq_runner.handlers import Handlers
+from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.leases import Lease, by_handler
 from rdq_runner.tasks.outcomes import Outcome, describe
 from rdq_runner.tasks.shortages import NO_THREAD, handed_back

@@ -3,7 +3,7 @@
 import sys
 from typing import Final
 
-from rdq_runner.tasks.handlers import Handlers, HandlersError
+from rdq_runner.handlers import Handlers, HandlersError
 
 TOO_LATE: Final = (
     "gevent has patched the threads of this process after the runner was imported: leave out"

@@ -1,1 +1,1 @@
-"""Tasks, their handlers, and the ways in which an attempt can end."""
+"""Tasks, how a handler is called, and the ways in which an attempt can end."""

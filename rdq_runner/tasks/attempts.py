@@ -2,7 +2,7 @@
 
 from rdq_runner.tasks import deploys, hooks, http_errors
 from rdq_runner.tasks.calls import call, call_async
-from rdq_runner.tasks.handlers import Registration
+from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.outcomes import (
     TIMED_OUT,
     Ambiguous,

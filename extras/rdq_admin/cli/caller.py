@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 import click
 
-from rdq_runner.tasks.handlers import Handlers
+from rdq_runner.handlers import Handlers
 
 
 @dataclass(frozen=True)

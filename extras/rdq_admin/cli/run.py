@@ -22,7 +22,7 @@ from rdq_admin.cli.exits import refusal
 from rdq_admin.cli.typed import Seconds, Word
 from rdq_runner.database.version import SchemaError
 from rdq_runner.execution import signals
-from rdq_runner.tasks.handlers import Handlers, HandlersError, load
+from rdq_runner.handlers import Handlers, HandlersError, load
 from rdq_runner.text import logs
 
 COLLECTOR_THRESHOLD: Final = 5_000

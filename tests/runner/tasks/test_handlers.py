@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from rdq_runner import Handlers, Runner, Task
-from rdq_runner.tasks.handlers import HandlersError, load
+from rdq_runner.handlers import HandlersError, load
 
 
 async def coroutine(task: Task) -> None: ...

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from rdq_runner import Ambiguous, Cancelled, MalformedPayload, Permanent, Task, Transient
 from rdq_runner.database.watchdog import NoAnswer
 from rdq_runner.tasks import attempts
-from rdq_runner.tasks.handlers import Registration
+from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.outcomes import (
     ErrorClass,
     Failure,

@@ -10,7 +10,7 @@ from typing import Any, Final
 import click
 
 from rdq_admin.operations.wording.stacks import without_runner
-from rdq_runner.tasks.handlers import HandlersError
+from rdq_runner.handlers import HandlersError
 from rdq_runner.text.logs import LOGGER, TextFormatter
 from rdq_runner.text.terminal import visible
 

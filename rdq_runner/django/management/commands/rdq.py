@@ -14,7 +14,7 @@ from django.db import DEFAULT_DB_ALIAS, connections
 from rdq_runner.cli import main
 from rdq_admin.cli.caller import Caller
 from rdq_runner.django.databases import dsn
-from rdq_runner.tasks.handlers import Handlers
+from rdq_runner.handlers import Handlers
 
 
 class Command(BaseCommand):

@@ -4,7 +4,7 @@ import importlib
 import inspect
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from datetime import timedelta
 from typing import (
     Any,
@@ -25,6 +25,8 @@ from rdq_runner.producers.guarded_work import check_route
 from rdq_runner.producers.methods import Producer, QueuedHandler, without_queue
 from rdq_runner.producers.submit import Payload
 from rdq_runner.tasks.arguments import TypedArguments, signature_of
+from rdq_runner.tasks.attempts import failure_of
+from rdq_runner.tasks.registration import Handler, Isolation, Registration
 from rdq_runner.tasks.events import DeadEvent, Event, as_handler
 from rdq_runner.tasks.hooks import Hook, name_of
 from rdq_runner.tasks.names import NAME, check_name
@@ -33,10 +35,6 @@ from rdq_runner.tasks.payload_types import with_payload
 from rdq_runner.tasks.reports import AfterHook
 from rdq_runner.tasks.task import Task
 
-# The parameters of a handler are checked when it is registered: a task, then its payload if it
-# declares one, then a connection if it is transactional.
-Handler = Callable[..., object]
-Isolation = Literal["thread", "process"]
 A = TypeVar("A", bound=AfterHook)
 D = TypeVar("D", bound=Callable[[DeadEvent], object])
 E = TypeVar("E", bound=Callable[[Event], object])
@@ -58,25 +56,6 @@ class HandlersError(Exception):
     ``isolation="process"`` cannot be imported by a child process, or gevent or eventlet has patched
     the threads in a way that the runner cannot work with.
     """
-
-
-@dataclass(frozen=True, kw_only=True)
-class Registration:
-    """A handler with the options of `Handlers.handler`; `timeout` is in seconds."""
-
-    name: str
-    function: Handler
-    is_async: bool
-    concurrency: int | None = None
-    timeout: float | None = None
-    isolation: Isolation = "thread"
-    transactional: bool = False
-    errors: Mapping[type[BaseException], ErrorClass] = field(default_factory=dict)
-    version: str | None = None
-    memory_limit: int | None = None
-    hooks: tuple[Hook, ...] = ()
-    http_errors: Mapping[int, ErrorClass] | None = None
-    keeps_error: bool = False
 
 
 class _FunctionOptions(TypedDict, total=False):
@@ -310,8 +289,6 @@ class Handlers(Mapping[str, Handler]):
             stored; the function is a generator; or `connection` does not fit it.
         :raises ValueError: as for `handler`.
         """
-        from rdq_runner.tasks.attempts import failure_of  # it imports this module
-
         check_route(queue, name)
         for option in options.keys() - _FunctionOptions.__optional_keys__:
             raise TypeError(f"function {name!r} has no option {option!r}")

@@ -1,0 +1,32 @@
+"""A handler with its options."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Literal
+
+from rdq_runner.tasks.hooks import Hook
+from rdq_runner.tasks.outcomes import ErrorClass
+
+# The parameters of a handler are checked when it is registered: a task, then its payload if it
+# declares one, then a connection if it is transactional.
+Handler = Callable[..., object]
+Isolation = Literal["thread", "process"]
+
+
+@dataclass(frozen=True, kw_only=True)
+class Registration:
+    """A handler with the options of `Handlers.handler`; `timeout` is in seconds."""
+
+    name: str
+    function: Handler
+    is_async: bool
+    concurrency: int | None = None
+    timeout: float | None = None
+    isolation: Isolation = "thread"
+    transactional: bool = False
+    errors: Mapping[type[BaseException], ErrorClass] = field(default_factory=dict)
+    version: str | None = None
+    memory_limit: int | None = None
+    hooks: tuple[Hook, ...] = ()
+    http_errors: Mapping[int, ErrorClass] | None = None
+    keeps_error: bool = False
