@@ -7,7 +7,6 @@ import java.util.Optional;
 import java.util.UUID;
 import java.util.concurrent.ConcurrentHashMap;
 import rdq.JsonCodec;
-import rdq.Rdq;
 import rdq.TaskType;
 
 /**
@@ -33,13 +32,20 @@ public record Running(UUID id, String queue, String handler, String lane, byte[]
   private static final Map<Object, Running> ALL = new ConcurrentHashMap<>();
   private static final ThreadLocal<Object> KEY = new InheritableThreadLocal<>();
 
+  /** A call of a handler, with its middleware. */
+  @FunctionalInterface
+  public interface Call {
+    /** Makes the call, and throws if it fails. */
+    void run() throws Exception;
+  }
+
   /** Calls the task's handler. */
-  public void during(Rdq.Work work) throws Exception {
+  public void during(Call call) throws Exception {
     var key = new Object();
     ALL.put(key, this);
     KEY.set(key);
     try {
-      work.run();
+      call.run();
     } finally {
       KEY.remove();
       ALL.remove(key);

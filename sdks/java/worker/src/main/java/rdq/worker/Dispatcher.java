@@ -55,7 +55,7 @@ final class Dispatcher implements AutoCloseable {
     var running = new Running(task.id(), task.queue(), task.handler(), task.lane().orElse(null), task.payload().clone(),
         task.redriveCount() > 0, task.headers().getOrDefault(Running.HANDED_BY, ""));
     try {
-      attempt.run(() -> running.during(from(0, attempt, body)), () -> timeout == null ? null : timer.schedule(() -> {
+      attempt.run(() -> running.during(from(0, attempt, body)::run), () -> timeout == null ? null : timer.schedule(() -> {
         attempt.timeOut(timeout);
         changed.run();
       }, timeout.toMillis(), TimeUnit.MILLISECONDS));
