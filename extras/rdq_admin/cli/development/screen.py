@@ -11,7 +11,7 @@ import click
 
 from rdq_admin.operations.wording.stacks import without_runner
 from rdq_runner.handlers import HandlersError
-from rdq_runner.text.logs import LOGGER, TextFormatter
+from rdq_runner.text.logs import LOGGER
 from rdq_runner.text.terminal import visible
 
 _INDENT: Final = "  "
@@ -66,7 +66,7 @@ class _Events(logging.Handler):
             if record.msg == "attempt failed":
                 self._failed(fields)
             elif record.levelno >= logging.WARNING:
-                note(TextFormatter().line(record.getMessage(), fields), "yellow")
+                note(record.getMessage(), "yellow")  # the message has the fields
             elif record.msg == "attempt ended":
                 _ended(fields)
         except OSError:  # the terminal is gone, but outcomes still have to be reported
