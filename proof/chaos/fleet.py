@@ -11,6 +11,7 @@ from typing import Final
 
 from proof.chaos.system import Plan, address
 from proof.chaos.workload import QUEUES, QUICK, RECORDED
+from tools import history
 
 ROOT: Final = Path(__file__).parents[2]
 SOURCES: Final = Path(__file__).with_name("workers")
@@ -31,8 +32,7 @@ def build(folder: Path) -> dict[str, tuple[Command, Path]]:
     """Return for each kind of worker its command and the folder to run it in."""
     released, java, node = folder / "released", folder / "java", folder / "typescript"
     released.mkdir(parents=True)
-    execute("git", "archive", "-o", folder / "tar", RELEASE, "rdq_runner", "sql", "migrations")
-    execute("tar", "-xf", folder / "tar", cwd=released)
+    history.unpack(RELEASE, released, *history.PRODUCT)
     (released / "proof").symlink_to(ROOT / "proof")
 
     execute("go", "build", "-o", folder / "checker", cwd=ROOT / "proof/checker")

@@ -14,8 +14,8 @@ from psycopg.conninfo import make_conninfo
 from bench.contender import Connection
 from bench.outage import clock
 from rdq_runner.schema.migrate import migrate
+from tools import history
 
-ROOT: Final = Path(__file__).parents[2]
 LAST_RELEASE: Final = "dbe82843"
 
 _SESSION: Final = """
@@ -104,10 +104,8 @@ def _connect(dsn: str) -> Connection:
 
 
 def _migrate_with(release: str, dsn: str) -> None:
-    export = ["git", "archive", release, "rdq_runner", "sql", "migrations"]
-    archive = subprocess.run(export, cwd=ROOT, check=True, stdout=subprocess.PIPE).stdout
     with tempfile.TemporaryDirectory() as folder:
-        subprocess.run(["tar", "-x"], cwd=folder, input=archive, check=True)
+        history.unpack(release, Path(folder), *history.PRODUCT)
         command = [sys.executable, "-m", "rdq_runner", "migrate", "--dsn", dsn]
         environment = {"PYTHONPATH": folder}
         subprocess.run(command, cwd=folder, env=environment, check=True, stdout=subprocess.DEVNULL)

@@ -1,15 +1,13 @@
 """The released versions of rdq, taken from the history of the repository."""
 
-import io
 import os
 import subprocess
-import tarfile
 from dataclasses import dataclass
 from pathlib import Path
 
 from rdq_runner.database.version import NEEDED_SCHEMA
 from tests.support import pythons
-from tests.support.commands import ROOT
+from tools import history
 
 FIRST, SECOND, THIRD, FOURTH, FIFTH = "67e302d", "da8fc4f", "470d2e7", "0a98dbb9", "85c99adc"
 LATEST = "dbe82843"
@@ -39,12 +37,7 @@ class Release:
 
     @classmethod
     def unpack(cls, commit, folder):
-        command = ["git", "archive", commit]
-        archive = subprocess.run(command, cwd=ROOT, capture_output=True)
-        assert archive.returncode == 0, f"this needs the whole history: {archive.stderr.decode()}"
-        with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as files:
-            files.extraction_filter = getattr(tarfile, "data_filter", None)
-            files.extractall(folder)
+        history.unpack(commit, folder)
         return cls(folder)
 
     @property
