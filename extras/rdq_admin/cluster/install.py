@@ -25,7 +25,7 @@ Connection = psycopg.Connection[Any]
 FRONT_FILES: Final = (
     *("base/revision.sql", "base/storable.sql", "base/template.sql"),
     *("base/failure.sql", "base/named_stack.sql"),
-    *("cluster/commit.sql", "cluster/coordinator/front.sql"),
+    *("cluster/commit.sql", "cluster/coordinator/front.sql", "upgrade/uncomment.sql"),
 )
 
 _BEGIN: Final = f"""

@@ -10,8 +10,8 @@ import psycopg
 import pytest
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from rdq_runner import migrate
 from rdq_admin.cli.doctor.command import examine
+from rdq_runner import migrate
 from rdq_runner.database.version import NEEDED_SCHEMA, REVISION
 from rdq_runner.schema import schema_files
 from rdq_runner.schema.bookkeeping import sha256
@@ -52,6 +52,7 @@ ADOPTED = (
 # These move into rdq.incident_record, and into notes.
 INCIDENTS = ("incident", "told_cause", "recovery", "recoverable", "recovery_inbox")
 RUN_COLUMNS = ("state", "queues", "matched", "reason", "actor", "began_at", "finished_at")
+LAST_WITH_PRIVATE_COMMENTS = "dbe82843"
 
 each_release = pytest.mark.parametrize("commit", VERSIONS)
 
@@ -410,6 +411,16 @@ def test_every_function_and_view_of_a_release_is_replaced_in_place(old, upgrade)
     before = set(execute(old, objects))
     upgrade(old)
     assert before - set(execute(old, objects)) == set()
+
+
+@pytest.mark.parametrize("commit", [LAST_WITH_PRIVATE_COMMENTS])
+@pytest.mark.parametrize("upgrade", WAYS)
+def test_an_upgrade_clears_the_comments_on_private_functions(old, upgrade):
+    commented = """select count(*) from pg_proc where pronamespace = 'rdq'::regnamespace
+        and left(proname, 1) = '_' and obj_description(oid, 'pg_proc') not like 'Retired at %'"""
+    assert execute(old, commented) != [(0,)]
+    upgrade(old)
+    assert execute(old, commented) == [(0,)]
 
 
 @pytest.mark.parametrize("commit", [SECOND, THIRD, FOURTH, FIFTH, LATEST])

@@ -252,6 +252,13 @@ def test_a_private_routine_outlives_its_version_by_an_hour(installed, old, call)
     assert execute(installed, left) == [(None, 1)]
 
 
+def test_a_private_function_that_comes_back_is_no_longer_retired(installed):
+    fresh = dump(installed)
+    execute(installed, "comment on function rdq._frames is 'Retired at 1 (Unix time)'")
+    migrate(installed, reload=True)
+    assert dump(installed) == fresh
+
+
 def test_what_a_superuser_adds_belongs_to_the_owner(installed, next_release):
     next_release("migrations/9999.new.sql", "create table if not exists rdq.new (id integer);")
     execute(installed, "drop function rdq.complete(uuid, uuid)")

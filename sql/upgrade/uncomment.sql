@@ -1,0 +1,21 @@
+-- Uncomment: clears the comments that the database has on today's private functions.
+--
+-- A private function is explained above its source. Up to 0.5.0 it had a comment in the database, and prune.sql writes one
+-- when it retires a function, which a later version may bring back. Replacing a function keeps its comment.
+
+do $$
+declare
+  signature regprocedure;
+begin
+  for signature in
+    select p.oid
+    from pg_proc p
+    where p.pronamespace = 'rdq'::regnamespace and left(p.proname, 1) = '_'
+      -- Written by this transaction or one of its savepoints, so it is not retired.
+      and age(p.xmin) <= age(pg_current_xact_id()::xid)
+      and obj_description(p.oid, 'pg_proc') is not null
+  loop
+    execute format('comment on routine %s is null', signature);
+  end loop;
+end
+$$;
