@@ -3,6 +3,7 @@
 - every file parses
 - keywords and names are in lower case, in the bodies of functions too
 - every function is in a schema, and one that is `security definer` pins its search_path
+- a private function is explained by a comment just above it, and has no `comment on`
 - `row(` builds a private type, unless a comment just above says why it is "by position"
 - no tabs, no blanks at the end of a line
 - a backslash is only in E'…': in other strings a setting of the session decides what it means
@@ -15,13 +16,15 @@ import re
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from pglast import ast, parse_sql
 from pglast.parser import ParseError, scan
 
 from rdq_runner.schema import schema_files
 from tools import sql_layers
+
+_PRIVATE: Final = r"(?:function|procedure|routine) (rdq\._\w+)"
 
 
 def main() -> int:
@@ -63,6 +66,7 @@ def _lint(file: Path) -> Iterator[str]:
         for raw in parse_sql(text):
             if isinstance(raw.stmt, ast.CreateFunctionStmt):
                 yield from _function(raw.stmt, text, raw.stmt_location or 0)
+        yield from private_comments(text)
     except ParseError as error:
         message, position = error.args
         yield f"{_line(text, position)}: {message}"
@@ -79,6 +83,16 @@ def _function(function: Any, text: str, location: int) -> Iterator[str]:
     if any(key == "security" for key, _ in options) and not pinned:
         yield f"{_line(text, start)}: {name} is security definer and pins no search_path"
     yield from _tokens(body, _line(text, start))
+
+
+def private_comments(text: str) -> Iterator[str]:
+    """Yield each private function that is not explained above its source, and only there."""
+    for found in re.finditer(rf"^create (?:or replace )?{_PRIVATE}", text, re.MULTILINE):
+        line_above = text[: found.start()].removesuffix("\n").rpartition("\n")[2]
+        if not line_above.startswith("-- "):
+            yield f"{_line(text, found.start())}: {found[1]} has no comment just above it"
+    for found in re.finditer(rf"^comment on {_PRIVATE}", text, re.MULTILINE):
+        yield f"{_line(text, found.start())}: {found[1]} is private: put this text above it"
 
 
 def _tokens(text: str, first_line: int = 1) -> Iterator[str]:
