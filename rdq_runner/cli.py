@@ -1,5 +1,13 @@
 """The entry point of ``rdq-runner``. The command line itself is the package `rdq_admin`."""
 
-from rdq_admin.cli import main
+try:
+    from rdq_admin.cli import main
+except ModuleNotFoundError as error:
+    if error.name == "rdq_admin":
+        error.add_note(
+            "The command line is in the folder extras/ of a checkout."
+            " If rdq was installed with pip install -e, repeat that command."
+        )
+    raise
 
 __all__ = ["main"]

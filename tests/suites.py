@@ -50,6 +50,7 @@ HEAVY = (
     "sql/base/test_named_stacks.py::*older_schema*",
     "surface/test_surface.py::test_other_tools_*",
     "test_revision.py",
+    "test_tree.py::*earlier_state*",
     # They need plpgsql_check, pg_cron, ICU, XML, IPv6 or Linux.
     "admin/cli/output/test_streams.py::test_a_full_disk_*",
     "runner/execution/test_children.py::test_nothing_outlives_a_runner_that_is_killed",

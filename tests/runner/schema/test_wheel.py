@@ -5,12 +5,16 @@ import os
 import subprocess
 import sys
 from functools import partial
+from pathlib import Path
+from zipfile import ZipFile
 
 import pytest
 
 from tests.runner.schema.ways import dump, execute, with_psql
 from tests.support import pythons
 from tests.support.commands import ROOT
+from tests.surface.python import MODULES
+from tools import history
 
 pytestmark = pytest.mark.slow
 
@@ -36,15 +40,50 @@ async def main():
 
 asyncio.run(main())
 """
+LAST_WITHOUT_EXTRAS = "dbe82843"  # 0.5.0, in which rdq_runner had the command line
+# The names that users import, and for each class the name by which a pickle finds it.
+NAMES = """
+import inspect, pkgutil, sys
+for module in sys.argv[1:]:
+    for name in pkgutil.resolve_name(module).__all__:
+        print(f"{module}:{name}")
+        if inspect.isclass(value := pkgutil.resolve_name(f"{module}:{name}")):
+            print(f"{value.__module__}:{value.__qualname__}")
+"""
+RESOLVE = "import pkgutil, sys; [pkgutil.resolve_name(name) for name in sys.argv[1:]]"
+COMMANDS = """
+import click
+from rdq_runner.cli import main
+
+def walk(command, *words):
+    print(*words)
+    if isinstance(command, click.Group):
+        context = click.Context(command)
+        for name in command.list_commands(context):
+            walk(command.get_command(context, name), *words, name)
+
+walk(main)
+"""
+USERS_TEST = """
+from shop import handlers
+
+def test_each_fixture(rdq, rdq_dsn, rdq_template):
+    rdq.create_queue("payments")
+    rdq.submit("payments", "charge", 42)
+    assert rdq.run_one(handlers).status == "SUCCEEDED"
+"""
+
+
+def build(source, folder):
+    command = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", folder]
+    subprocess.run(command, cwd=source, check=True)
+    [built] = folder.glob("*.whl")
+    return built
 
 
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("dist")
-    build = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", folder]
-    subprocess.run(build, cwd=ROOT, check=True)
-    [built] = folder.glob("*.whl")
-    return built
+    return build(ROOT, tmp_path_factory.mktemp("dist"))
 
 
 @pytest.fixture
@@ -103,3 +142,41 @@ def test_the_last_commit_does_the_job_from_a_git_url_and_has_the_console(fresh, 
     )
     fail_redrive_and_succeed(fresh, bare)
     assert "Sign in" in fresh("python", "-c", PAGE)
+
+
+@pytest.mark.parametrize("version", pythons.VERSIONS[-1:])
+def test_an_upgrade_by_pip_keeps_every_command_import_and_fixture_and_no_old_file(
+    wheel, fresh, bare, server_dsn, tmp_path
+):
+    history.unpack(LAST_WITHOUT_EXTRAS, source := tmp_path / "release")
+    released = build(source, tmp_path / "dist")
+    fresh(
+        "pip", "install", "--no-compile", f"{released}[server,otel]", "alembic", "django", "pytest"
+    )
+    fresh("rdq-runner", "migrate")
+    names = fresh("python", "-c", NAMES, *MODULES).split()
+    commands = fresh("python", "-c", COMMANDS).splitlines()
+    assert "rdq_runner:Handlers" in names
+    assert "dlq redrive" in commands
+
+    # Until the version is raised, pip takes this wheel for the one that is installed.
+    forced = ("--force-reinstall", "--no-deps") if wheel.name == released.name else ()
+    fresh("pip", "install", "--no-compile", "--upgrade", *forced, wheel)
+
+    [packages] = tmp_path.glob("fresh/lib/*/site-packages")
+    found = {path.relative_to(packages) for path in packages.glob("*rdq*/**/*")}
+    with ZipFile(wheel) as files:
+        wanted = {part for name in files.namelist() for part in (Path(name), *Path(name).parents)}
+    stale = {path for path in found - wanted if "__pycache__" not in path.parts}
+    assert {path for path in stale if path.parent.suffix != ".dist-info"} == set()
+
+    fresh("python", "-c", RESOLVE, *names)
+    assert {*commands} <= {*fresh("python", "-c", COMMANDS).splitlines()}
+    assert "dlq" in fresh("python", "-m", "rdq_runner", "--help")
+    assert "--listen" in fresh("rdq-server", "--help")
+    fail_redrive_and_succeed(fresh, bare)
+    (tmp_path / "settings.py").write_text("INSTALLED_APPS = ['rdq_runner.django']")
+    django = ("python", "-m", "django", "rdq", "--settings=settings")
+    assert "payments" in fresh(*django, "queue", "list")
+    (tmp_path / "test_shop.py").write_text(USERS_TEST)
+    assert "1 passed" in fresh("pytest", "test_shop.py", FIXED="yes", RDQ_TEST_DSN=server_dsn)
