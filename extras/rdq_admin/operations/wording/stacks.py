@@ -6,7 +6,7 @@ from itertools import groupby, islice
 from typing import Final, Literal, NamedTuple
 
 _RUNNER: Final = re.compile(
-    r'(?<=last\):\n)(?:([ |]+)File ".*[/\\]rdq_runner[/\\].*\n(?:\1  .*\n)*)+'
+    r'(?<=last\):\n)(?:([ |]+)File ".*[/\\]rdq_(?:runner|admin)[/\\].*\n(?:\1  .*\n)*)+'
 )
 # A frame with the lines that belong to it, or any other line. The group says where the frame is.
 _PIECE: Final = re.compile(

@@ -54,6 +54,7 @@ def test_a_failure_is_shown_with_its_stack_and_class(rdq, db, bury):
     before = traces(db, task_id)
     said = rdq("dlq", "run", task_id, *HANDLERS, exits=7).stderr
     assert "in share\n" in said
+    assert "rehearse.py" not in said
     assert "ZeroDivisionError" in said
     assert "The handler failed: PERMANENT." in said
     assert traces(db, task_id) == before
