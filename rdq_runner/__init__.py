@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from rdq_runner.database.version import SchemaError
 from rdq_runner.execution.timeouts import TooManyOverdue
+from rdq_runner.handlers import Handlers, HandlersError
 from rdq_runner.producers.call_ids import call_id
 from rdq_runner.producers.functions import GuardedFunction
 from rdq_runner.producers.guard import guard, guard_async, guarded, guarded_async
@@ -35,7 +36,6 @@ from rdq_runner.tasks.events import (
     MoreCausesEvent,
     RedriveEvent,
 )
-from rdq_runner.handlers import Handlers, HandlersError
 from rdq_runner.tasks.outcomes import Ambiguous, Cancelled, MalformedPayload, Permanent, Transient
 from rdq_runner.tasks.reports import Report
 from rdq_runner.tasks.task import Task

@@ -26,12 +26,12 @@ from rdq_runner.producers.methods import Producer, QueuedHandler, without_queue
 from rdq_runner.producers.submit import Payload
 from rdq_runner.tasks.arguments import TypedArguments, signature_of
 from rdq_runner.tasks.attempts import failure_of
-from rdq_runner.tasks.registration import Handler, Isolation, Registration
 from rdq_runner.tasks.events import DeadEvent, Event, as_handler
 from rdq_runner.tasks.hooks import Hook, name_of
 from rdq_runner.tasks.names import NAME, check_name
 from rdq_runner.tasks.outcomes import ErrorClass
 from rdq_runner.tasks.payload_types import with_payload
+from rdq_runner.tasks.registration import Handler, Isolation, Registration
 from rdq_runner.tasks.reports import AfterHook
 from rdq_runner.tasks.task import Task
 

@@ -18,9 +18,9 @@ try:
 except ImportError as error:  # the namespace may exist without the API
     raise ImportError(f"tracing needs OpenTelemetry: {install_command('otel')}") from error
 
+from rdq_runner.handlers import Handlers
 from rdq_runner.producers import tracing
 from rdq_runner.tasks.attempts import stopped_when_cancelled
-from rdq_runner.handlers import Handlers
 from rdq_runner.tasks.outcomes import type_name
 from rdq_runner.tasks.task import Task
 

@@ -81,11 +81,11 @@ from rdq_runner.database.session_loop import Loop, Wakeup
 from rdq_runner.database.sessions import Database, Session
 from rdq_runner.execution import signals
 from rdq_runner.execution.functions import FunctionExecutor
+from rdq_runner.handlers import Handlers, after_hooks
 from rdq_runner.monitoring.health import Health
 from rdq_runner.monitoring.monitor import Monitor
 from rdq_runner.monitoring.registry import Entry
 from rdq_runner.tasks.executors import Routes
-from rdq_runner.handlers import Handlers, after_hooks
 from rdq_runner.tasks.leases import Lease, Leases
 from rdq_runner.tasks.outcomes import Failure, Outcome, Release
 from rdq_runner.tasks.running import tell_children

@@ -9,11 +9,11 @@ from typing import Any
 
 from prometheus_client import CollectorRegistry
 
-from rdq_brokers.metrics import SourceMetrics
 from rdq_admin.certify.extended import EXTENDED
 from rdq_admin.certify.over_http import HTTP_SCENARIOS
 from rdq_admin.certify.scenarios import SCENARIOS, Scenario
 from rdq_admin.certify.situations import SITUATIONS, TABLE
+from rdq_brokers.metrics import SourceMetrics
 from rdq_runner.database.sessions import Database
 from rdq_runner.monitoring.counters import Metrics
 from rdq_runner.monitoring.gauges import QueueGauges, RunnerGauges

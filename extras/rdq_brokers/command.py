@@ -11,8 +11,6 @@ from typing import Final
 
 import click
 
-from rdq_brokers import credentials, sources
-from rdq_brokers.adapter import BATCH_LETTERS, Source
 from rdq_admin.cli.caller import Caller
 from rdq_admin.cli.configuration.config_file import ConfigurationError
 from rdq_admin.cli.configuration.options import CONFIGURATION, connection_options, option
@@ -23,6 +21,8 @@ from rdq_admin.cli.run import (
     log_format_option,
     metrics_address_option,
 )
+from rdq_brokers import credentials, sources
+from rdq_brokers.adapter import BATCH_LETTERS, Source
 from rdq_runner.execution import signals
 from rdq_runner.text import logs, storable
 from rdq_runner.text.terminal import visible

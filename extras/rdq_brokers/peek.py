@@ -6,11 +6,11 @@ from typing import Final
 
 import orjson
 
+from rdq_admin.operations.parsing.payloads import unframed
+from rdq_admin.operations.wording import origins
 from rdq_brokers import decoding, originals, parcels
 from rdq_brokers.adapter import Source, Unsafe
 from rdq_brokers.sources import adapter_of
-from rdq_admin.operations.parsing.payloads import unframed
-from rdq_admin.operations.wording import origins
 
 _CHARACTERS: Final = 300
 

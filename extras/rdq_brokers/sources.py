@@ -8,10 +8,10 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any, Final
 
-from rdq_brokers import credentials, handwritten
-from rdq_brokers.adapter import Adapter, Option, Source
 from rdq_admin.cli.configuration.config_file import Configuration, ConfigurationError, unknown_key
 from rdq_admin.operations.parsing import times
+from rdq_brokers import credentials, handwritten
+from rdq_brokers.adapter import Adapter, Option, Source
 from rdq_runner.text.extras import install_command
 
 BROKERS: Final = ("kafka", "nats", "rabbitmq", "redis", "sqs")

@@ -18,8 +18,8 @@ from django.utils.module_loading import autodiscover_modules
 from rdq_runner.django import backend
 from rdq_runner.django.backend import Backend, framework, loaded, update
 from rdq_runner.django.databases import ConnectionCleanup
-from rdq_runner.tasks.arguments import stored_call
 from rdq_runner.handlers import Handlers
+from rdq_runner.tasks.arguments import stored_call
 from rdq_runner.tasks.reports import Report
 from rdq_runner.tasks.task import Task
 

@@ -21,8 +21,8 @@ from typing import Any
 
 from rdq_runner.execution import signals
 from rdq_runner.tasks.attempts import attempt
-from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.outcomes import Outcome
+from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.task import Cancellation, Task
 from rdq_runner.text import storable
 

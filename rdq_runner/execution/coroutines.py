@@ -19,9 +19,9 @@ from rdq_runner.execution.event_loops import EventLoop, OwnEventLoop
 from rdq_runner.execution.timeouts import Limit, Overdue, TimeLimits, TooManyOverdue
 from rdq_runner.tasks.attempts import attempt_async
 from rdq_runner.tasks.executors import Finish
-from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.leases import Lease
 from rdq_runner.tasks.outcomes import Outcome, Release
+from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.shortages import handed_back, shortage
 from rdq_runner.text.logs import say
 

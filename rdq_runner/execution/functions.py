@@ -15,12 +15,12 @@ from rdq_runner.execution.processes import ChildProcesses
 from rdq_runner.execution.threads import Call, HandlerThreads
 from rdq_runner.execution.timeouts import Overdue, TimeLimits, TooManyOverdue
 from rdq_runner.execution.transactions import Transactions
+from rdq_runner.handlers import Handlers
 from rdq_runner.tasks.attempts import attempt, version_mismatch
 from rdq_runner.tasks.executors import Finish
-from rdq_runner.handlers import Handlers
-from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.leases import Lease, by_handler
 from rdq_runner.tasks.outcomes import Outcome, describe
+from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.shortages import NO_THREAD, handed_back
 from rdq_runner.text.logs import say
 

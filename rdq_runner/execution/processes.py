@@ -24,10 +24,10 @@ from uuid import UUID
 from rdq_runner.execution.child_process import Cancel, NotStarted, Order, Retire
 from rdq_runner.execution.timeouts import TimeLimits
 from rdq_runner.handlers import Handlers, HandlersError
-from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.hooks import name_of
 from rdq_runner.tasks.leases import Lease
 from rdq_runner.tasks.outcomes import Failure, Outcome, Release
+from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.shortages import handed_back
 from rdq_runner.tasks.task import Task
 

@@ -29,9 +29,9 @@ from rdq_runner.execution.timeouts import Overdue, TimeLimits
 from rdq_runner.tasks import hooks
 from rdq_runner.tasks.attempts import outcome_of
 from rdq_runner.tasks.calls import call, call_async
-from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.leases import Lease
 from rdq_runner.tasks.outcomes import Committed, Failure, Outcome, Permanent, Release
+from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.shortages import handed_back
 from rdq_runner.text import storable
 from rdq_runner.text.logs import say

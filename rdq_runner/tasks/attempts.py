@@ -2,7 +2,6 @@
 
 from rdq_runner.tasks import deploys, hooks, http_errors
 from rdq_runner.tasks.calls import call, call_async
-from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.outcomes import (
     TIMED_OUT,
     Ambiguous,
@@ -14,6 +13,7 @@ from rdq_runner.tasks.outcomes import (
     describe,
     leaves,
 )
+from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.shortages import handed_back, shortage
 from rdq_runner.tasks.task import Task
 from rdq_runner.text import storable

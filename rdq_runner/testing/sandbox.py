@@ -20,10 +20,10 @@ from rdq_runner.database.rows import ReportResult
 from rdq_runner.database.sessions import Database
 from rdq_runner.database.version import check_schema
 from rdq_runner.execution.functions import FunctionExecutor
+from rdq_runner.handlers import Handlers, after_hooks
 from rdq_runner.producers.submit import Name, Payload, TaskOptions, encoded, submit
 from rdq_runner.producers.withdraw import Withdrawal, withdraw
 from rdq_runner.tasks.deploys import fail_if_edited
-from rdq_runner.handlers import Handlers, after_hooks
 from rdq_runner.tasks.leases import Lease, Leases, ids_and_tokens
 from rdq_runner.tasks.outcomes import Failure, Release, Success
 from rdq_runner.tasks.reports import call_hooks

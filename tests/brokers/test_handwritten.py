@@ -6,10 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rdq_admin.operations.wording import origins
 from rdq_brokers import parcels
 from rdq_brokers.adapter import Source
 from rdq_brokers.letters import MARKER, Letter, Message
-from rdq_admin.operations.wording import origins
 from tests.brokers.rabbits import EVERY_TYPE, encoded
 
 ORDER = '{"id": 12345678901234567890123, "total": 1.10}'

@@ -4,9 +4,9 @@ import sys
 
 import pytest
 
+from rdq_admin.cli.configuration.config_file import ConfigurationError, load
 from rdq_brokers import credentials, sources
 from rdq_brokers.adapter import Source
-from rdq_admin.cli.configuration.config_file import ConfigurationError, load
 from tests.support.commands import rdq_runner
 from tests.support.documents import blocks
 

@@ -15,11 +15,11 @@ from uuid import uuid4
 import pytest
 from click.testing import CliRunner
 
-from rdq_runner import Ambiguous, Handlers, Runner, Task
 from rdq_admin.cli.exits import Exit
 from rdq_admin.cli.program import main
-from tests.conftest import Connection
+from rdq_runner import Ambiguous, Handlers, Runner, Task
 from tests.admin.cli.operate.test_canary import fail_again
+from tests.conftest import Connection
 from tests.support import night_page
 from tests.support.command_tree import EVERYTHING, parse
 from tests.support.dead_letters import Dead

@@ -7,10 +7,10 @@ from types import SimpleNamespace
 import aiohttp
 import pytest
 
+from rdq_admin.cli.configuration import changes, config_file
 from rdq_runner import Handlers, Runner
 from rdq_runner.callbacks.requests import trouble
 from rdq_runner.callbacks.verdicts import Exchange
-from rdq_admin.cli.configuration import changes, config_file
 from tests.runner.callbacks.receivers import Receiver, answer, in_turn
 from tests.support.commands import rdq_runner
 from tests.support.documents import blocks, paste, statements

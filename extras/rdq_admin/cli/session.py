@@ -15,13 +15,13 @@ from psycopg.rows import dict_row
 from rdq_admin.cli.exits import CommandError, Exit, refusal
 from rdq_admin.cli.hints import with_commands
 from rdq_admin.cli.output.times import absolute
-from rdq_runner.database import conninfo
-from rdq_runner.database.functions import Functions
-from rdq_runner.database.version import SchemaError, check_schema
 from rdq_admin.operations import loaders, queries, statements
 from rdq_admin.operations.parsing.times import Moment
 from rdq_admin.operations.show_sql import pasteable
 from rdq_admin.operations.statements import Null, Secret, Statement
+from rdq_runner.database import conninfo
+from rdq_runner.database.functions import Functions
+from rdq_runner.database.version import SchemaError, check_schema
 from rdq_runner.text.terminal import visible
 
 T = TypeVar("T")

@@ -5,8 +5,8 @@ from dataclasses import replace
 from typing import Final
 from uuid import UUID
 
-from rdq_runner.database.enumerations import OPEN_REDRIVE_STATES
 from rdq_admin.operations.statements import Arguments, Statement, json_object, query, select
+from rdq_runner.database.enumerations import OPEN_REDRIVE_STATES
 
 _EXACT_COUNTS: Final = "rdq.queue_stats join rdq.queue_health(exact => true) using (queue)"
 # The aggregates give a task that does not run its row.

@@ -10,8 +10,8 @@ from dataclasses import dataclass, replace
 from typing import Final, Literal, get_args
 from uuid import UUID
 
-from rdq_runner.database.enumerations import DEAD_REASONS
 from rdq_admin.operations.statements import Arguments, Statement, json_object, query
+from rdq_runner.database.enumerations import DEAD_REASONS
 from rdq_runner.tasks.outcomes import ErrorClass
 
 Verb = Literal["redrive", "cancel", "archive", "restore", "purge"]

@@ -10,7 +10,6 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from starlette.requests import Request
 from starlette.responses import Response
 
-from rdq_runner.database import enumerations
 from rdq_admin.operations import limits, recovery, runs, statements
 from rdq_admin.operations.show_sql import pasteable
 from rdq_admin.operations.wording import brokers, stacks
@@ -18,6 +17,7 @@ from rdq_admin.operations.wording import runs as run_wording
 from rdq_admin.operations.wording.answers import answer, blame, error_title, extra_attempt
 from rdq_admin.operations.wording.groups import MESSAGE_HINT, without_lane
 from rdq_admin.operations.wording.waiting import OBSTACLES
+from rdq_runner.database import enumerations
 from rdq_runner.tasks.outcomes import ErrorClass
 from rdq_server.console import text, verdicts
 from rdq_server.console.commands import command

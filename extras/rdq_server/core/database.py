@@ -18,11 +18,11 @@ from psycopg.pq import DiagnosticField, ExecStatus
 from psycopg.pq.abc import PGresult
 from psycopg_pool import AsyncConnectionPool
 
+from rdq_admin.operations.statements import Statement
 from rdq_runner.database.connector import Connector
 from rdq_runner.database.functions import PRIMARY
 from rdq_runner.database.sessions import CHECK_SECONDS
 from rdq_runner.database.version import FRONT, SchemaError, require_schema
-from rdq_admin.operations.statements import Statement
 from rdq_server.core import errors
 from rdq_server.core.pipeline import Bound, Pipeline
 from rdq_server.core.pipeline import Row as Row

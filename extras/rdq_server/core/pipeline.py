@@ -20,9 +20,9 @@ from psycopg.pq import ExecStatus, Format
 from psycopg.pq.abc import PGresult
 from psycopg.types.json import Jsonb, set_json_dumps
 
-from rdq_runner.database.watchdog import Doubt
 from rdq_admin.operations import loaders
 from rdq_admin.operations.statements import NULL, Statement
+from rdq_runner.database.watchdog import Doubt
 from rdq_server.core import exact_json, jsonb_guard
 
 Row = dict[str, Any]

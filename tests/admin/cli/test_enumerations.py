@@ -6,8 +6,8 @@ from typing import get_args
 import pytest
 
 from rdq_admin.cli.flags import COUNTED_FILTERS
-from rdq_runner.database.enumerations import AUDIT_ACTIONS, DEAD_REASONS, REDRIVE_STATES
 from rdq_admin.operations.runs import VERBS
+from rdq_runner.database.enumerations import AUDIT_ACTIONS, DEAD_REASONS, REDRIVE_STATES
 from rdq_runner.schema import schema_files
 from rdq_runner.tasks.outcomes import ErrorClass
 from tests.conftest import Connection

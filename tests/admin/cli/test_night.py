@@ -6,9 +6,9 @@ from uuid import UUID
 
 import pytest
 
-from tests.conftest import Connection
 from tests.admin.cli.conftest import Rdq
 from tests.admin.cli.output.test_terminal import lines
+from tests.conftest import Connection
 from tests.support.dead_letters import Dead
 from tests.support.terminal import Terminal
 

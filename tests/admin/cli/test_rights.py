@@ -9,8 +9,8 @@ from uuid import UUID
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from tests.conftest import Connection
 from tests.admin.cli.conftest import Rdq
+from tests.conftest import Connection
 from tests.sql.races.roles import Roles
 from tests.support.terminal import Terminal
 

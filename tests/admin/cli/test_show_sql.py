@@ -14,8 +14,8 @@ from psycopg.types.json import Jsonb
 
 from rdq_admin.operations.show_sql import LONGEST_LITERAL, pasteable
 from rdq_admin.operations.statements import NULL, Statement
-from tests.conftest import Connection
 from tests.admin.cli.conftest import Rdq
+from tests.conftest import Connection
 from tests.support.command_tree import ASKING
 from tests.support.dead_letters import Dead
 from tests.support.documents import paste

@@ -95,7 +95,12 @@ class Load(ExitStack):
 
 def drain_with_kills(coordinator, servers):
     """Drain the first node, with a kill after every step; return the number of kills."""
-    command = [sys.executable, "-m", "tests.admin.cluster.killed", json.dumps([coordinator, servers])]
+    command = [
+        sys.executable,
+        "-m",
+        "tests.admin.cluster.killed",
+        json.dumps([coordinator, servers]),
+    ]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     return int(done.stdout)

@@ -18,7 +18,10 @@ where pronamespace = 'rdq'::regnamespace and proname !~ '^_'
 def calls_by_name() -> list[tuple[str, set[str]]]:
     """Return the function and the keywords of each such call in the front ends."""
     found = []
-    for path in [*(ROOT / "extras/rdq_admin/cli").rglob("*.py"), *(ROOT / "extras/rdq_server").rglob("*.py")]:
+    for path in [
+        *(ROOT / "extras/rdq_admin/cli").rglob("*.py"),
+        *(ROOT / "extras/rdq_server").rglob("*.py"),
+    ]:
         for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
             match node:
                 case ast.Call(

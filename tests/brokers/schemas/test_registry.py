@@ -10,13 +10,13 @@ from uuid import UUID, uuid4
 import pytest
 import trustme
 
+from rdq_admin.operations.wording import origins
 from rdq_brokers import credentials, parcels
 from rdq_brokers.adapter import DoesNotFit, RegistryDown, Source
 from rdq_brokers.letters import Letter, Message
 from rdq_brokers.schemas import registry as client
 from rdq_brokers.schemas import wire
 from rdq_brokers.schemas.records import Records
-from rdq_admin.operations.wording import origins
 from tests.brokers.schemas.conftest import Schemas
 from tools.brokers.registry import LOGIN, Registry
 

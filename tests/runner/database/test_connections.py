@@ -13,8 +13,8 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from rdq_runner import Handlers, Runner, Task
 from rdq_admin.cli.doctor.command import Unreachable, examine
+from rdq_runner import Handlers, Runner, Task
 from rdq_runner.database.functions import Functions
 from rdq_runner.database.sessions import Database, Session
 from rdq_runner.schema.migrate import migrate

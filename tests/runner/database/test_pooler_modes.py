@@ -5,8 +5,8 @@ from contextlib import ExitStack, closing
 import pytest
 from prometheus_client import CollectorRegistry
 
-from rdq_runner import Handlers, Runner
 from rdq_admin.cli.doctor.command import examine
+from rdq_runner import Handlers, Runner
 from rdq_runner.database.sessions import Database, Session
 from rdq_runner.worker.listener import Listener
 from tests.support.poolers import Pooler, StartPooler

@@ -18,8 +18,8 @@ import pytest
 import requests
 from psycopg.rows import namedtuple_row
 
-from rdq_runner import Handlers, Permanent, guard, guarded
 from rdq_admin.operations.wording.answers import error_title
+from rdq_runner import Handlers, Permanent, guard, guarded
 from rdq_runner.text.storable import CUT
 
 

@@ -14,7 +14,6 @@ from hypothesis import strategies as st
 from rdq_runner import Ambiguous, Cancelled, MalformedPayload, Permanent, Task, Transient
 from rdq_runner.database.watchdog import NoAnswer
 from rdq_runner.tasks import attempts
-from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.outcomes import (
     ErrorClass,
     Failure,
@@ -24,6 +23,7 @@ from rdq_runner.tasks.outcomes import (
     classify,
     describe,
 )
+from rdq_runner.tasks.registration import Registration
 from rdq_runner.text import storable
 from tests.runner.ordeals import registered
 from tests.runner.tasks.test_tasks import a_task

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from rdq_runner import Task, TimedOut, submit
 from rdq_admin.operations.wording.waiting import advice
+from rdq_runner import Task, TimedOut, submit
 from rdq_runner.tasks import leases
 from tests.runner.ordeals import registered
 from tests.support.queues import Queue

@@ -15,8 +15,8 @@ from typing import Any, Final
 import psycopg
 from psycopg.pq import Conninfo
 
-from rdq_runner.database.conninfo import parameters
 from rdq_admin.operations.parsing import files
+from rdq_runner.database.conninfo import parameters
 
 Value = str | int | float | bool | list["Value"] | dict[str, "Value"]
 Table = Mapping[str, Value]

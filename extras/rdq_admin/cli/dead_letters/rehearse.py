@@ -26,8 +26,8 @@ from rdq_runner.database import conninfo
 from rdq_runner.tasks import hooks
 from rdq_runner.tasks.attempts import failure_of
 from rdq_runner.tasks.calls import call, call_async
-from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.outcomes import leaves
+from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.task import Task
 from rdq_runner.text.terminal import visible
 

@@ -11,8 +11,8 @@ from typing import Final, NoReturn
 from rdq_admin.cli.development import screen
 from rdq_admin.cli.run import end_process
 from rdq_runner.execution import greenlets
-from rdq_runner.runner import Runner
 from rdq_runner.handlers import Handlers, load
+from rdq_runner.runner import Runner
 
 GRACE_SECONDS: Final = 2.0
 PARENT_SECONDS: Final = 0.5

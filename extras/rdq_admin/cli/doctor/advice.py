@@ -7,9 +7,9 @@ import re
 from typing import Final
 from uuid import UUID
 
-from rdq_runner.database.watchdog import Connection
 from rdq_admin.operations import queries
 from rdq_admin.operations.wording.waiting import LONGEST_NAME, lane_arguments
+from rdq_runner.database.watchdog import Connection
 
 # {} is a name, an id or a number, none of which a shell needs quoted.
 COMMANDS: Final = {

@@ -13,8 +13,8 @@ from rdq_admin.cli.output.results import Output
 from rdq_admin.cli.output.tables import console, is_screen
 from rdq_admin.cli.session import CommandSession, Row
 from rdq_admin.cli.typed import Word, audit_id, past
-from rdq_runner.database.enumerations import AUDIT_ACTIONS
 from rdq_admin.operations import queries
+from rdq_runner.database.enumerations import AUDIT_ACTIONS
 
 COLUMNS: Final = (
     *("at", "actor", "action", "queue", "lane"),

@@ -26,10 +26,10 @@ from rdq_admin.cli.runs.watch import (
 from rdq_admin.cli.session import CommandSession, Row
 from rdq_admin.cli.sources import mention_sources
 from rdq_admin.cli.typed import Word, whole_id
-from rdq_runner.database.enumerations import REDRIVE_STATES
 from rdq_admin.operations import queries, runs
 from rdq_admin.operations.statements import NULL, query
 from rdq_admin.operations.wording.runs import has_ended_to_rest
+from rdq_runner.database.enumerations import REDRIVE_STATES
 
 _COLUMNS: Final = (
     *("run_id", "verb", "state", "matched", "done", "succeeded"),

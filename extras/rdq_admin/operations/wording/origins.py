@@ -1,4 +1,4 @@
-"""Shows the key and headers of a broker's letter as text. rdq_brokers/parcels.py stores them."""
+"""Shows the key and headers of a broker's letter as text. `rdq_brokers.parcels` stores them."""
 
 import json
 from collections.abc import Iterator

@@ -6,9 +6,9 @@ from uuid import UUID
 
 from starlette.responses import Response
 
-from rdq_runner.database.enumerations import OPEN_REDRIVE_STATES
 from rdq_admin.operations import runs
 from rdq_admin.operations.statements import NULL, Statement, call, query
+from rdq_runner.database.enumerations import OPEN_REDRIVE_STATES
 from rdq_server.console.page import Page, Routes, View, paged
 from rdq_server.console.selections import seen_at
 from rdq_server.console.text import decoded, plural, sentence

@@ -3,10 +3,10 @@
 import re
 from typing import Final
 
-from rdq_runner.database.enumerations import AUDIT_ACTIONS
 from rdq_admin.operations import queries
 from rdq_admin.operations.parsing.ids import whole_id
 from rdq_admin.operations.statements import query
+from rdq_runner.database.enumerations import AUDIT_ACTIONS
 from rdq_server.console.page import ROWS, Page, Routes, View, paged
 from rdq_server.core.database import Row
 

@@ -11,8 +11,8 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.management import BaseCommand, CommandError
 from django.db import DEFAULT_DB_ALIAS, connections
 
-from rdq_runner.cli import main
 from rdq_admin.cli.caller import Caller
+from rdq_runner.cli import main
 from rdq_runner.django.databases import dsn
 from rdq_runner.handlers import Handlers
 

@@ -8,8 +8,8 @@ import pytest
 
 from rdq_admin.cli.configuration import changes
 from rdq_admin.cli.configuration.config_file import Configuration, ConfigurationError, load
-from tests.conftest import Connect
 from tests.admin.cli.configuration.conftest import Apply, Contents
+from tests.conftest import Connect
 from tests.sql.races.roles import Roles
 
 

@@ -14,8 +14,8 @@ from psycopg.types.json import Jsonb
 from rdq_admin.cli.configuration import changes, config_file
 from rdq_admin.cli.configuration.definitions import Definitions
 from rdq_admin.operations.limits import LANE_SETTINGS
-from tests.conftest import Connect
 from tests.admin.cli.configuration.conftest import Apply, Contents
+from tests.conftest import Connect
 from tests.support.commands import ROOT, rdq_runner
 
 FILE = """

@@ -13,8 +13,8 @@ import psycopg
 import pytest
 from click.testing import CliRunner
 
-from rdq_runner import runner
 from rdq_admin.cli import main
+from rdq_runner import runner
 from tests.support.commands import ROOT, rdq_runner
 from tests.support.waiting import LONGEST_SECONDS, wait_until
 

@@ -2,8 +2,8 @@
 
 import json
 
-from tests.conftest import Connection
 from tests.admin.cli.conftest import Rdq
+from tests.conftest import Connection
 from tests.support.dead_letters import Dead
 
 

@@ -16,8 +16,8 @@ import pytest
 from psycopg.types.json import Jsonb
 
 from rdq_admin.cli.dead_letters.editor import as_typed
-from tests.conftest import Connection
 from tests.admin.cli.conftest import Rdq
+from tests.conftest import Connection
 from tests.support.dead_letters import Dead
 from tests.support.terminal import Terminal
 

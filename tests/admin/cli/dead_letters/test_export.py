@@ -14,8 +14,8 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from tests.conftest import Connection
 from tests.admin.cli.conftest import Rdq
+from tests.conftest import Connection
 from tests.sql.races.roles import Roles
 from tests.support.command_tree import examples
 from tests.support.dead_letters import Dead

@@ -2,8 +2,8 @@
 
 from uuid import uuid4
 
-from tests.conftest import Connection
 from tests.admin.cli.conftest import Rdq
+from tests.conftest import Connection
 from tests.support.dead_letters import Dead
 
 

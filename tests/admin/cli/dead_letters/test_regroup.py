@@ -4,8 +4,8 @@ import json
 
 import psycopg
 
-from tests.conftest import Connection
 from tests.admin.cli.conftest import Rdq
+from tests.conftest import Connection
 
 
 def test_a_regroup_takes_every_batch_and_waits_for_no_lock(

@@ -6,8 +6,8 @@ import psycopg
 import pytest
 
 from rdq_runner.schema.migrate import migrate
-from tests.conftest import Connect, Connection
 from tests.admin.cli.doctor.conftest import HELD_XIDS, advice, found, impatient, spend_xids
+from tests.conftest import Connect, Connection
 from tests.support.waiting import wait_until
 from tools.postgres import Server
 

@@ -4,8 +4,8 @@ import psycopg
 import pytest
 from psycopg.types.json import Jsonb
 
-from tests.conftest import Connect, Connection
 from tests.admin.cli.doctor.conftest import advice, found
+from tests.conftest import Connect, Connection
 from tests.support import pages
 
 ROWS = 100_000

@@ -6,8 +6,8 @@ from uuid import uuid4
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from tests.conftest import Connection
 from tests.admin.cli.conftest import Rdq
+from tests.conftest import Connection
 
 
 def test_create_alter_and_apply_warn_and_name_the_setting(rdq: Rdq, tmp_path: Path) -> None:

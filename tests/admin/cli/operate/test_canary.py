@@ -3,9 +3,9 @@
 import json
 import re
 
-from tests.conftest import Connection
 from tests.admin.cli.conftest import Rdq
 from tests.admin.cli.output.test_terminal import lines
+from tests.conftest import Connection
 from tests.support.dead_letters import Dead
 from tests.support.terminal import Terminal
 

@@ -6,8 +6,8 @@ import re
 import psycopg
 import pytest
 
-from tests.conftest import Connection
 from tests.admin.cli.conftest import Rdq
+from tests.conftest import Connection
 
 TYPE = "bank.pay.<locals>.Declined"
 

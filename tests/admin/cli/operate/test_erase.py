@@ -11,8 +11,8 @@ from psycopg.conninfo import make_conninfo
 
 from rdq_admin.operations import limits
 from rdq_runner.testing.private_server import Server
-from tests.conftest import Connection
 from tests.admin.cli.conftest import Rdq
+from tests.conftest import Connection
 from tests.sql.races.roles import Roles
 from tests.support.dead_letters import Dead
 from tests.support.terminal import Terminal

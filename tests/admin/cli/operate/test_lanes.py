@@ -7,8 +7,8 @@ from uuid import UUID
 import pytest
 from psycopg.types.json import Jsonb
 
-from tests.conftest import Connection
 from tests.admin.cli.conftest import Rdq
+from tests.conftest import Connection
 from tests.support.command_tree import examples, parse
 from tests.support.terminal import Terminal
 

@@ -6,8 +6,8 @@ import pytest
 from click.testing import CliRunner
 
 from rdq_admin.cli.program import main
-from tests.conftest import Connection
 from tests.admin.cli.conftest import Rdq
+from tests.conftest import Connection
 from tests.support.dead_letters import Dead
 from tools import hostile
 

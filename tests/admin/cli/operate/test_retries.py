@@ -6,8 +6,8 @@ from uuid import UUID
 import pytest
 
 from rdq_admin.cli.exits import Exit
-from tests.conftest import Connection
 from tests.admin.cli.conftest import Rdq
+from tests.conftest import Connection
 
 
 def fail(db: Connection, lane: str | None, error_type: str, message: str, count: int = 1) -> UUID:

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from tests.conftest import Connect, Connection
 from tests.admin.cli.conftest import Rdq
+from tests.conftest import Connect, Connection
 from tests.support.dead_letters import Dead
 from tests.support.terminal import Terminal
 

@@ -9,8 +9,8 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from rdq_admin.cli.operate.search import Search, masked
-from tests.conftest import Connection
 from tests.admin.cli.conftest import Rdq
+from tests.conftest import Connection
 from tests.sql.races.roles import Roles
 from tests.support.dead_letters import Dead
 

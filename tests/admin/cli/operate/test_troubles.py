@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.conftest import Connection
 from tests.admin.cli.conftest import Rdq
+from tests.conftest import Connection
 from tests.support.terminal import Terminal
 from tests.support.troubles import cause_trouble
 

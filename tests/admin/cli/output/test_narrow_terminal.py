@@ -5,9 +5,9 @@ from pathlib import Path
 from psycopg.types.json import Jsonb
 
 import rdq_runner
-from tests.conftest import Connection
 from tests.admin.cli.conftest import Rdq
 from tests.admin.cli.output.test_terminal import lines
+from tests.conftest import Connection
 from tests.support.dead_letters import Dead
 from tests.support.terminal import Terminal
 

@@ -5,9 +5,9 @@ import re
 
 import pytest
 
-from tests.conftest import Connection
 from tests.admin.cli.conftest import Rdq
 from tests.admin.cli.operate.test_canary import fail_again
+from tests.conftest import Connection
 from tests.support.dead_letters import Dead
 
 

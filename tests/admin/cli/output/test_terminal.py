@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from rdq_admin.cli.dead_letters.browse import LIST_COLUMNS
-from tests.conftest import Connection
 from tests.admin.cli.conftest import Rdq
+from tests.conftest import Connection
 from tests.support.dead_letters import Dead
 from tests.support.terminal import Terminal
 from tests.support.waiting import wait_until

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from rdq_runner import Permanent, Transient
 from rdq_admin.operations.wording.stacks import is_application
+from rdq_runner import Permanent, Transient
 from rdq_runner.tasks.outcomes import describe
 from tests.conftest import Connection
 
