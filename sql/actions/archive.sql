@@ -52,6 +52,7 @@ comment on function rdq.restore(uuid, text) is
 'Makes an archived task a dead letter like the others again. It keeps its cause and its time of death. It does not run
 it. Errors: RD003, RD004, RD007, RD010.';
 
+-- Moves tickets from rdq.dead to rdq.archived, and returns them. Skips those that are locked, or that a lane waits for.
 create or replace function rdq._archive(task_ids uuid[], died_until timestamptz) returns setof rdq.archived
 language sql
 set enable_seqscan = off
@@ -79,9 +80,7 @@ as $$
   returning *
 $$;
 
-comment on function rdq._archive(uuid[], timestamptz) is
-'Moves tickets from rdq.dead to rdq.archived, and returns them. Skips those that are locked, or that a lane waits for.';
-
+-- Moves tickets from rdq.archived to rdq.dead, and returns them as they were. Skips those that are locked.
 create or replace function rdq._restore(task_ids uuid[]) returns setof rdq.archived
 language sql
 set enable_seqscan = off
@@ -103,6 +102,3 @@ as $$
   )
   select (t.ticket).* from taken t
 $$;
-
-comment on function rdq._restore(uuid[]) is
-'Moves tickets from rdq.archived to rdq.dead, and returns them as they were. Skips those that are locked.';

@@ -4,6 +4,7 @@
 -- pending ones apart, and writes their ids back: with their fate, as still pending, or put off until a lane can take them.
 -- Only whoever has locked the row of the run changes its batches.
 
+-- Stores ids of a run at a place in its order. From 2,000 on, each thousand gets the next place.
 create or replace function rdq._add_batch(
   run_id uuid, place bigint, state text, task_ids uuid[],
   fate text default null, waits_for text default null, queue text default null, lane_id uuid default null
@@ -18,9 +19,8 @@ begin
 end
 $$;
 
-comment on function rdq._add_batch(uuid, bigint, text, uuid[], text, text, text, uuid) is
-'Stores ids of a run at a place in its order. From 2,000 on, each thousand gets the next place.';
-
+-- Deletes the next pending batches of one state, until it has enough ids, and returns their ids in order; null if there is
+-- none. It passes those that wait for a lane or queue in closed.
 create or replace function rdq._take_batches(
   run_id uuid, closed uuid[], enough bigint, out state text, out first_place bigint, out last_place bigint, out task_ids uuid[]
 )
@@ -60,10 +60,7 @@ begin
 end
 $$;
 
-comment on function rdq._take_batches(uuid, uuid[], bigint) is
-'Deletes the next pending batches of one state, until it has enough ids, and returns their ids in order; null if there is none. It passes those that wait
-for a lane or queue in closed.';
-
+-- Tells whether a run has tasks left to get to.
 create or replace function rdq._has_pending(run_id uuid) returns boolean
 language plpgsql stable
 set enable_seqscan = off
@@ -74,8 +71,7 @@ begin
 end
 $$;
 
-comment on function rdq._has_pending(uuid) is 'Tells whether a run has tasks left to get to.';
-
+-- Returns the tasks that a run has yet to get to, with the states in which they were selected.
 create or replace function rdq._pending(run_id uuid) returns table (task_id uuid, state text)
 language sql stable
 -- Inlined.
@@ -83,8 +79,7 @@ as $$
   select unnest(b.task_ids), b.state from rdq.batch b where b.run_id = _pending.run_id and b.fate is null
 $$;
 
-comment on function rdq._pending(uuid) is 'Returns the tasks that a run has yet to get to, with the states in which they were selected.';
-
+-- Lets these pending tasks of a run go first.
 create or replace function rdq._move_to_front(run_id uuid, state text, task_ids uuid[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -108,8 +103,7 @@ begin
 end
 $$;
 
-comment on function rdq._move_to_front(uuid, text, uuid[]) is 'Lets these pending tasks of a run go first.';
-
+-- Returns a place before, or after, all pending batches of a run.
 create or replace function rdq._end_place(run_id uuid, at_front boolean) returns bigint
 language plpgsql stable
 set enable_seqscan = off
@@ -128,8 +122,7 @@ begin
 end
 $$;
 
-comment on function rdq._end_place(uuid, boolean) is 'Returns a place before, or after, all pending batches of a run.';
-
+-- Deletes the edits of runs that have ended, and the ids and the patch of one that ended thirty days ago. Its counts stay.
 create or replace function rdq._forget_runs(max_rows integer) returns void
 language plpgsql
 set enable_seqscan = off
@@ -170,5 +163,3 @@ begin
   update rdq.run r set forgotten_at = clock_timestamp(), patch = null where r.run_id = old and not found;
 end
 $$;
-
-comment on function rdq._forget_runs(integer) is 'Deletes the edits of runs that have ended, and the ids and the patch of one that ended thirty days ago. Its counts stay.';

@@ -40,6 +40,7 @@ It also takes a dead letter that recovery may still send, which then stays dead.
 
 Errors: RD003, RD004, RD007, RD010.';
 
+-- Cancels these tasks if they may still run, and at most max_tasks live ones. Skips those that another transaction has locked.
 create or replace function rdq._cancel_many(pending uuid[], in_flight uuid[], max_tasks integer, reason text)
 returns table (queue text, task_id uuid)
 language plpgsql
@@ -109,9 +110,8 @@ begin
 end
 $$;
 
-comment on function rdq._cancel_many(uuid[], uuid[], integer, text) is
-'Cancels these tasks if they may still run, and at most max_tasks live ones. Skips those that another transaction has locked.';
-
+-- Returns the matching letters that recovery has sent or may send. A cancel takes them with retrying tasks, by the time of the
+-- submit.
 create or replace function rdq._letters_to_cancel(run rdq.run, criteria jsonb, task_ids uuid[])
 returns table (task_id uuid, queue text, at timestamptz)
 language plpgsql stable
@@ -142,9 +142,7 @@ begin
 end
 $$;
 
-comment on function rdq._letters_to_cancel(rdq.run, jsonb, uuid[]) is
-'Returns the matching letters that recovery has sent or may send. A cancel takes them with retrying tasks, by the time of the submit.';
-
+-- Returns those of the tasks that a person has redriven after a time. Whoever decided then to cancel did not mean these.
 create or replace function rdq._redriven_since(task_ids uuid[], since timestamptz) returns setof uuid
 language plpgsql stable
 set enable_seqscan = off
@@ -161,6 +159,3 @@ begin
     or (select true from rdq.audit a where a.task_id = g.id and (a.at > since and a.action = 'redrive') is true limit 1);
 end
 $$;
-
-comment on function rdq._redriven_since(uuid[], timestamptz) is
-'Returns those of the tasks that a person has redriven after a time. Whoever decided then to cancel did not mean these.';

@@ -75,6 +75,7 @@ comment on function rdq.alter_run(uuid, double precision, text) is
 'Changes the pace of an unfinished redrive to `per_second` tasks a second; null means no ceiling. Tasks that it has sent keep their
 times: its first ten, and those of the next ten seconds. Errors: RD002, RD003, RD004, RD010.';
 
+-- Returns what an operator can do to a run of this verb, and in which of its states.
 create or replace function rdq._controls(verb text) returns table (control text, from_states text[])
 language sql immutable
 as $$
@@ -87,8 +88,8 @@ as $$
   where c.is_for_all or verb collate "C" = 'redrive'
 $$;
 
-comment on function rdq._controls(text) is 'Returns what an operator can do to a run of this verb, and in which of its states.';
-
+-- Locks a run for an operator. Refuses (RD003, RD004, RD010) one that is hidden, that the control does not apply to, or that
+-- stays locked.
 create or replace function rdq._lock_run(run_id uuid, control text) returns rdq.run
 language plpgsql
 set lock_timeout = '5s'
@@ -117,9 +118,7 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._lock_run(uuid, text) is
-'Locks a run for an operator. Refuses (RD003, RD004, RD010) one that is hidden, that the control does not apply to, or that stays locked.';
-
+-- Pauses, resumes or cancels a run that the caller has locked.
 create or replace function rdq._steer(was rdq.run, control text, reason text) returns rdq.run
 language plpgsql
 set lock_timeout = '5s'
@@ -153,5 +152,3 @@ exception when lock_not_available then
   perform rdq._refuse_busy(format('%s %s', was.verb, was.run_id));
 end
 $$;
-
-comment on function rdq._steer(rdq.run, text, text) is 'Pauses, resumes or cancels a run that the caller has locked.';

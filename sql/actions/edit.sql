@@ -3,6 +3,7 @@
 -- A run checks all its tasks at the start, but edits each only in the transaction that sends it. So a wrong edit reaches no more
 -- tasks than the window lets out. The audit keeps the old values of each, and a revert reads them there.
 
+-- Notes in a run how it edits its tasks. Refuses (RD002) edits that do not go with it.
 create or replace function rdq._with_edits(run rdq.run, task_ids uuid[], patches jsonb[], payloads jsonb[]) returns rdq.run
 language plpgsql stable
 as $$
@@ -39,8 +40,7 @@ begin
 end
 $$;
 
-comment on function rdq._with_edits(rdq.run, uuid[], jsonb[], jsonb[]) is 'Notes in a run how it edits its tasks. Refuses (RD002) edits that do not go with it.';
-
+-- Refuses (RD002) a patch that is too deep, or was surely not meant as a merge patch.
 create or replace function rdq._check_patch(patch jsonb) returns void
 language plpgsql immutable strict
 as $$
@@ -56,8 +56,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_patch(jsonb) is 'Refuses (RD002) a patch that is too deep, or was surely not meant as a merge patch.';
-
+-- Refuses (RD002) a run unless its patch, or else edits, can be applied to all its tasks.
 create or replace function rdq._check_editable(run rdq.run, task_ids uuid[], edits jsonb[]) returns void
 language plpgsql stable
 set enable_nestloop = on
@@ -115,8 +114,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_editable(rdq.run, uuid[], jsonb[]) is 'Refuses (RD002) a run unless its patch, or else edits, can be applied to all its tasks.';
-
+-- Edits the tasks that a run has just sent, in this transaction.
 create or replace function rdq._apply_edits(run rdq.run, task_ids uuid[]) returns void
 language plpgsql
 -- Runs with the settings of _send_letters().
@@ -149,16 +147,14 @@ begin
 end
 $$;
 
-comment on function rdq._apply_edits(rdq.run, uuid[]) is 'Edits the tasks that a run has just sent, in this transaction.';
-
+-- Tells whether two payloads have the same values, and write their numbers alike.
 create or replace function rdq._is_same_json(one bytea, other bytea) returns boolean
 language sql immutable
 -- As jsonb, 1999.0 and 1999 are equal, but their texts are not. An exponent is lost in both, so its letter is counted too.
 return rdq._readable_jsonb(one)::text = rdq._readable_jsonb(other)::text
   and regexp_count(rdq._as_text(one) collate "C", '[0-9][eE]') = regexp_count(rdq._as_text(other) collate "C", '[0-9][eE]');
 
-comment on function rdq._is_same_json(bytea, bytea) is 'Tells whether two payloads have the same values, and write their numbers alike.';
-
+-- Refuses (RD002, RD006) a redrive with values that a submit to its queue would refuse too, or with a redacted payload.
 create or replace function rdq._check_redriven(
   task rdq.task,
   to_queue text,
@@ -199,9 +195,8 @@ begin
 end
 $$;
 
-comment on function rdq._check_redriven(rdq.task, text, bytea, text, jsonb, timestamptz, timestamptz) is
-'Refuses (RD002, RD006) a redrive with values that a submit to its queue would refuse too, or with a redacted payload.';
-
+-- Replaces the payload, content type or headers of a task whose ticket the caller has taken. Returns what is
+-- different now. Only this function, _reroute() and _restore_payload() change what a producer has submitted.
 create or replace function rdq._edit(was rdq.task, payload bytea, content_type text, headers jsonb, out before jsonb, out after jsonb)
 language plpgsql
 as $$
@@ -236,10 +231,7 @@ begin
 end
 $$;
 
-comment on function rdq._edit(rdq.task, bytea, text, jsonb) is
-'Replaces the payload, content type or headers of a task whose ticket the caller has taken. Returns what is
-different now. Only this function, _reroute() and _restore_payload() change what a producer has submitted.';
-
+-- Returns the values of a task that a redrive may change, as the audit keeps them. The payload is in base64.
 create or replace function rdq._editable(task rdq.task) returns jsonb
 language sql stable
 return jsonb_build_object(
@@ -252,9 +244,7 @@ return jsonb_build_object(
   'lane', rdq._clip(task.lane, 1024)
 );
 
-comment on function rdq._editable(rdq.task) is
-'Returns the values of a task that a redrive may change, as the audit keeps them. The payload is in base64.';
-
+-- Returns the payload of a task after a patch. Refuses (RD002) one that is not JSON.
 create or replace function rdq._patched(task rdq.task, patch jsonb) returns bytea
 language plpgsql stable
 as $$
@@ -275,9 +265,7 @@ exception when data_exception or program_limit_exceeded then
 end
 $$;
 
-comment on function rdq._patched(rdq.task, jsonb) is
-'Returns the payload of a task after a patch. Refuses (RD002) one that is not JSON.';
-
+-- Applies a JSON merge patch (RFC 7396, section 2). Values that it does not name keep their text and their order.
 create or replace function rdq._merge_patch(target json, patch jsonb) returns text
 language plpgsql stable
 as $$
@@ -296,6 +284,3 @@ begin
   );
 end
 $$;
-
-comment on function rdq._merge_patch(json, jsonb) is
-'Applies a JSON merge patch (RFC 7396, section 2). Values that it does not name keep their text and their order.';

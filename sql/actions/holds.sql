@@ -8,6 +8,8 @@
 -- limit grows to twice what the workers have taken between two steps, and falls back when a task is overdue. A lane with a
 -- limit of its own gets only what it can start in five seconds, so its tasks are not overdue while they wait for that limit.
 
+-- Counts the due tasks of a redrive: those that wait for a worker, those that their lanes hold, and those of the latter that wait
+-- behind a dead letter. holds has the queues and lanes to pass, each with the reason.
 create or replace function rdq._pressure(run rdq.run, out backlog bigint, out held bigint, out behind_dead bigint, out holds jsonb)
 language plpgsql
 set enable_seqscan = off
@@ -62,10 +64,7 @@ begin
 end
 $$;
 
-comment on function rdq._pressure(rdq.run) is
-'Counts the due tasks of a redrive: those that wait for a worker, those that their lanes hold, and those of the latter that wait
-behind a dead letter. holds has the queues and lanes to pass, each with the reason.';
-
+-- Adjusts the limit of a run's backlog to what _pressure() has found.
 create or replace function rdq._under_pressure(run rdq.run, backlog bigint, holds jsonb) returns rdq.run
 language plpgsql immutable
 as $$
@@ -81,8 +80,8 @@ begin
 end
 $$;
 
-comment on function rdq._under_pressure(rdq.run, bigint, jsonb) is 'Adjusts the limit of a run''s backlog to what _pressure() has found.';
-
+-- Returns one row: why a run sends nothing to a lane now, which is queue_paused, workers, lanes or dead_head. Null lets it
+-- send, and changed lets it skip the tasks.
 create or replace function rdq._hold_of(run rdq.run, queue text, lane_id uuid, holds jsonb) returns setof text
 language sql stable
 -- Inlined.
@@ -98,10 +97,7 @@ as $$
   from (select h.stop from rdq._hold_reason(queue, lane_id) h (stop) offset 0) h
 $$;
 
-comment on function rdq._hold_of(rdq.run, text, uuid, jsonb) is
-'Returns one row: why a run sends nothing to a lane now, which is queue_paused, workers, lanes or dead_head. Null lets it send, and
-changed lets it skip the tasks.';
-
+-- Returns how many tasks a slow start or a pace may send to a lane that has a rate or max_running now; otherwise null.
 create or replace function rdq._room_in_lane(run rdq.run, queue text, lane_id uuid) returns bigint
 language plpgsql stable strict
 set enable_seqscan = off
@@ -138,9 +134,7 @@ begin
 end
 $$;
 
-comment on function rdq._room_in_lane(rdq.run, text, uuid) is
-'Returns how many tasks a slow start or a pace may send to a lane that has a rate or max_running now; otherwise null.';
-
+-- Returns the lanes and queues that batches were put off for, and that are still held; and one of the reasons.
 create or replace function rdq._closed(run rdq.run, holds jsonb, out closed uuid[], out hold text)
 language plpgsql stable
 set enable_seqscan = off
@@ -157,9 +151,8 @@ begin
 end
 $$;
 
-comment on function rdq._closed(rdq.run, jsonb) is
-'Returns the lanes and queues that batches were put off for, and that are still held; and one of the reasons.';
-
+-- Divides the next tasks of a run into those that can go (hold is null), those that have changed, and those of each held lane
+-- or queue.
 create or replace function rdq._sort_out(run rdq.run, state text, task_ids uuid[], holds jsonb)
 returns table (hold text, queue text, lane_id uuid, ids uuid[])
 language plpgsql stable
@@ -213,9 +206,8 @@ begin
 end
 $$;
 
-comment on function rdq._sort_out(rdq.run, text, uuid[], jsonb) is
-'Divides the next tasks of a run into those that can go (hold is null), those that have changed, and those of each held lane or queue.';
-
+-- Stores those of the next tasks of a run whose lane or queue is held, and returns the others. held has these lanes and queues, as
+-- _closed() returns them, and hold one of the reasons.
 create or replace function rdq._put_off(
   run rdq.run, state text, place bigint, task_ids uuid[], holds jsonb, out ready uuid[], out changed uuid[], out held uuid[], out hold text
 )
@@ -254,7 +246,3 @@ begin
   from stored s;
 end
 $$;
-
-comment on function rdq._put_off(rdq.run, text, bigint, uuid[], jsonb) is
-'Stores those of the next tasks of a run whose lane or queue is held, and returns the others. held has these lanes and queues, as
-_closed() returns them, and hold one of the reasons.';

@@ -3,6 +3,7 @@
 -- A death may take hours of retries, so a redrive is also judged by its tasks that are failing. Only its current round counts. A
 -- halt moves no task: whatever a stopped redrive has sent goes on with its retries. Those of a broker's letters do wait: brokers/halt.sql.
 
+-- Returns why a redrive must halt, as a code, or null. Every halt is decided here.
 create or replace function rdq._judge(run rdq.run, has_target boolean, is_in_doubt boolean, failing bigint, at_broker bigint) returns text
 language plpgsql immutable
 as $$
@@ -26,8 +27,8 @@ begin
 end
 $$;
 
-comment on function rdq._judge(rdq.run, boolean, boolean, bigint, bigint) is 'Returns why a redrive must halt, as a code, or null. Every halt is decided here.';
-
+-- Tells whether a window would halt if all its undecided tasks failed. So long its run is not DONE, because only a halted one tells
+-- people, and can be resumed.
 create or replace function rdq._may_halt_yet(run rdq.run) returns boolean
 language sql immutable
 return case
@@ -35,10 +36,7 @@ return case
   else run.window_growth is not null and rdq._judge(run, true, false, rdq._undecided(run), 0) is not null
 end;
 
-comment on function rdq._may_halt_yet(rdq.run) is
-'Tells whether a window would halt if all its undecided tasks failed. So long its run is not DONE, because only a halted one tells
-people, and can be resumed.';
-
+-- Gathers the evidence for _judge(), and halts the run if that says so.
 create or replace function rdq._halted_if_failing(run rdq.run) returns rdq.run
 language plpgsql
 as $$
@@ -80,8 +78,7 @@ begin
 end
 $$;
 
-comment on function rdq._halted_if_failing(rdq.run) is 'Gathers the evidence for _judge(), and halts the run if that says so.';
-
+-- Returns the undecided tasks of a redrive that have failed in its current round.
 create or replace function rdq._failing_in_round(run rdq.run) returns uuid[]
 language plpgsql
 set enable_seqscan = off
@@ -119,8 +116,7 @@ begin
 end
 $$;
 
-comment on function rdq._failing_in_round(rdq.run) is 'Returns the undecided tasks of a redrive that have failed in its current round.';
-
+-- Makes a sentence of the code with which a redrive has halted.
 create or replace function rdq._halt_in_words(run rdq.run, doubt text, failing uuid[], at_broker bigint) returns text
 language plpgsql stable
 as $$
@@ -145,5 +141,3 @@ begin
   end;
 end
 $$;
-
-comment on function rdq._halt_in_words(rdq.run, text, uuid[], bigint) is 'Makes a sentence of the code with which a redrive has halted.';

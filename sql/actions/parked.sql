@@ -3,12 +3,12 @@
 -- They join the run that has sent the letter before them, so its pace, window, cancel and revert apply to them. Its edit and its
 -- target do not. A claim parks only while it has locked the head, so whoever has sent the head sees all that was parked behind it.
 
+-- False if a run changes letters by their ids: its caller may change the next ones too.
 create or replace function rdq._takes_parked(run rdq.run) returns boolean
 language sql immutable
 return not (run.is_listed and num_nonnulls(run.edit, run.to_queue, run.to_handler) > 0);
 
-comment on function rdq._takes_parked(rdq.run) is 'False if a run changes letters by their ids: its caller may change the next ones too.';
-
+-- Adds to a run the letters that are parked behind tasks that it has just sent, up to the first that died for another reason.
 create or replace function rdq._with_parked(run rdq.run, sent uuid[]) returns rdq.run
 language plpgsql
 set enable_seqscan = off
@@ -63,9 +63,7 @@ begin
 end
 $$;
 
-comment on function rdq._with_parked(rdq.run, uuid[]) is
-'Adds to a run the letters that are parked behind tasks that it has just sent, up to the first that died for another reason.';
-
+-- Starts a run for what is parked behind a task that was redriven without one.
 create or replace function rdq._start_parked(head rdq.task, reason text) returns void
 language plpgsql
 as $$
@@ -80,5 +78,3 @@ begin
   perform rdq._store_run(run), rdq._audit_run(run, 'start', reason, run.matched, filter => run.filter) where run.matched > 0;
 end
 $$;
-
-comment on function rdq._start_parked(rdq.task, text) is 'Starts a run for what is parked behind a task that was redriven without one.';

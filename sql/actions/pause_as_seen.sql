@@ -47,6 +47,7 @@ comment on function rdq.pause_lane_as_seen(text, text, text, timestamptz, timest
 'Does what `rdq.pause_lane` does.
 Refuses (RD004) to replace a pause that began after `seen_at`, the time at which you looked.';
 
+-- Locks a lane. Refuses (RD004) if it was paused after seen_at.
 create or replace function rdq._check_lane_seen(queue text, lane text, seen_at timestamptz) returns void
 language plpgsql
 as $$
@@ -63,8 +64,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_lane_seen(text, text, timestamptz) is 'Locks a lane. Refuses (RD004) if it was paused after seen_at.';
-
+-- Refuses (RD004) an action because of this pause or halt.
 create or replace function rdq._refuse_newer_stop(stop rdq.audit) returns void
 language plpgsql
 as $$
@@ -77,5 +77,3 @@ begin
     hint = 'Look at it again, and then decide.';
 end
 $$;
-
-comment on function rdq._refuse_newer_stop(rdq.audit) is 'Refuses (RD004) an action because of this pause or halt.';

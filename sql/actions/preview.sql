@@ -32,6 +32,7 @@ comment on function rdq.preview_run(text, jsonb, jsonb, uuid[], jsonb[], jsonb[]
 
 Errors: those of `rdq.start_run`.';
 
+-- Does the work of preview_run() for a requested run.
 create or replace function rdq._preview_run(
   run rdq.run, options jsonb, task_ids uuid[], edits jsonb[],
   out matched bigint, out states jsonb, out left_out jsonb, out groups jsonb, out warnings text[]
@@ -110,8 +111,7 @@ begin
 end
 $$;
 
-comment on function rdq._preview_run(rdq.run, jsonb, uuid[], jsonb[]) is 'Does the work of preview_run() for a requested run.';
-
+-- Groups up to 2,000 of the selected tasks by their last failure, as _preview() does.
 create or replace function rdq._sampled_groups(run rdq.run, task_ids uuid[], chosen uuid[]) returns jsonb
 language plpgsql stable
 set enable_nestloop = on
@@ -159,14 +159,10 @@ begin
 end
 $$;
 
-comment on function rdq._sampled_groups(rdq.run, uuid[], uuid[]) is
-'Groups up to 2,000 of the selected tasks by their last failure, as _preview() does.';
-
+-- Returns a warning for each run of _rivals().
 create or replace function rdq._rival_warnings(run rdq.run, task_ids uuid[], chosen uuid[]) returns text[]
 language sql stable
 return array(
   select format('%s also belong to %s %s, which has not finished: each is taken once, by whichever comes first', o.shared, o.verb, o.run_id)
   from rdq._rivals(run, task_ids, chosen, '-infinity') o
 );
-
-comment on function rdq._rival_warnings(rdq.run, uuid[], uuid[]) is 'Returns a warning for each run of _rivals().';

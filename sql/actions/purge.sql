@@ -36,6 +36,8 @@ comment on function rdq.purge(uuid, text) is
 id, handler and status, and any payloads that were edited, until `rdq.erase_many` or `rdq.purge_audit` removes them.
 Errors: RD003, RD004, RD007, RD010.';
 
+-- Deletes those of the tasks that have ended, or only those that died until died_until, and returns them. Stops at
+-- the time until, and skips tasks that another transaction has locked. Every task with a history is deleted here.
 create or replace function rdq._purge(task_ids uuid[], died_until timestamptz default null, until timestamptz default null)
 returns table (task_id uuid, queue text, status text, dead_reason text)
 language plpgsql
@@ -120,7 +122,3 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._purge(uuid[], timestamptz, timestamptz) is
-'Deletes those of the tasks that have ended, or only those that died until died_until, and returns them. Stops at
-the time until, and skips tasks that another transaction has locked. Every task with a history is deleted here.';

@@ -3,6 +3,7 @@
 -- Its start, its steering and its halts are audited as start_VERB, pause_VERB and so on. So is each batch, but for dead letters that are
 -- redriven, whose histories show it. Programs read these rows, so they keep the names and keys that they were released with.
 
+-- Audits the start of a run, and returns the queues of its tasks. counts are the rows of _choose().
 create or replace function rdq._audit_start(run rdq.run, counts jsonb) returns text[]
 language plpgsql
 as $$
@@ -43,8 +44,7 @@ begin
 end
 $$;
 
-comment on function rdq._audit_start(rdq.run, jsonb) is 'Audits the start of a run, and returns the queues of its tasks. counts are the rows of _choose().';
-
+-- Writes a row of the audit about a run.
 create or replace function rdq._audit_run(
   run rdq.run, event text, reason text, affected bigint default 1,
   before jsonb default null, after jsonb default null, queue text default null, filter jsonb default null
@@ -58,14 +58,12 @@ as $$
   )
 $$;
 
-comment on function rdq._audit_run(rdq.run, text, text, bigint, jsonb, jsonb, text, jsonb) is 'Writes a row of the audit about a run.';
-
+-- Names a run in the filter of the audit, whose column redrive_id is for redrives.
 create or replace function rdq._run_key(run rdq.run) returns jsonb
 language sql stable
 return jsonb_build_object(case run.verb when 'purge' then 'purge_id' else 'run_id' end, run.run_id);
 
-comment on function rdq._run_key(rdq.run) is 'Names a run in the filter of the audit, whose column redrive_id is for redrives.';
-
+-- Returns the row of the audit for a batch of a run, as _act() takes it.
 create or replace function rdq._batch_entry(run rdq.run, state text) returns jsonb
 language sql stable
 return case
@@ -77,14 +75,12 @@ return case
   )
 end;
 
-comment on function rdq._batch_entry(rdq.run, text) is 'Returns the row of the audit for a batch of a run, as _act() takes it.';
-
+-- Adds up the members of an object.
 create or replace function rdq._sum(counts jsonb) returns bigint
 language sql immutable
 return (select coalesce(sum(c.value::bigint), 0) from jsonb_each(counts) c);
 
-comment on function rdq._sum(jsonb) is 'Adds up the members of an object.';
-
+-- Returns the counts of a run as the audit keeps them.
 create or replace function rdq._audited_counts(run rdq.run) returns jsonb
 language sql stable
 return case run.verb
@@ -95,8 +91,8 @@ return case run.verb
   else jsonb_build_object('matched', run.matched, case run.verb when 'purge' then 'purged' else 'done' end, run.done)
 end;
 
-comment on function rdq._audited_counts(rdq.run) is 'Returns the counts of a run as the audit keeps them.';
-
+-- Announces the state of a run, as JSON: NOTIFY rdq_redrive with redrive_id, or for other verbs rdq_run with run_id. It does
+-- not say why, because any role that can connect can listen.
 create or replace function rdq._announce_run(run rdq.run) returns void
 language sql
 as $$
@@ -106,10 +102,7 @@ as $$
   )
 $$;
 
-comment on function rdq._announce_run(rdq.run) is
-'Announces the state of a run, as JSON: NOTIFY rdq_redrive with redrive_id, or for other verbs rdq_run with run_id. It does not say
-why, because any role that can connect can listen.';
-
+-- Submits the event of a redrive that has just halted, once to each target.
 create or replace function rdq._tell_halt(run rdq.run) returns void
 language plpgsql
 set enable_seqscan = off
@@ -144,5 +137,3 @@ begin
   ) s;
 end
 $$;
-
-comment on function rdq._tell_halt(rdq.run) is 'Submits the event of a redrive that has just halted, once to each target.';

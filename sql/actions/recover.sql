@@ -2,6 +2,8 @@
 --
 -- sql/recovery decides when. Whoever sends, or changes what recovery knows of a queue, has locked its row in rdq.recovery_queue.
 
+-- Decides whether recovery may send a task, by its last failure. letter is null for a retrying one. A doubtful refusal must also
+-- count (recovery/doubtful.sql), and a parked letter must follow a recovered head (recovery/deliver.sql).
 create or replace function rdq._recovers(
   settings rdq.queue, letter rdq.dead, failure rdq.attempt, is_recent boolean, is_late boolean, may_have_happened boolean
 ) returns boolean
@@ -24,10 +26,8 @@ return (
   end
 ) is true;
 
-comment on function rdq._recovers(rdq.queue, rdq.dead, rdq.attempt, boolean, boolean, boolean) is
-'Decides whether recovery may send a task, by its last failure. letter is null for a retrying one. A doubtful refusal must also
-count (recovery/doubtful.sql), and a parked letter must follow a recovered head (recovery/deliver.sql).';
-
+-- Says of each task whether recovery may send it: now, later, never, or it is gone or superseded. since is when a letter died,
+-- or when a retrying task had own_failure, the last that was no extra attempt.
 create or replace function rdq._candidates(queue text, task_ids uuid[])
 returns table (
   task_id uuid, verdict text, handler text, lane_id uuid, life integer, seq bigint, give_up_at timestamptz, since timestamptz,
@@ -114,10 +114,7 @@ begin
 end
 $$;
 
-comment on function rdq._candidates(text, uuid[]) is
-'Says of each task whether recovery may send it: now, later, never, or it is gone or superseded. since is when a letter died, or when a
-retrying task had own_failure, the last that was no extra attempt.';
-
+-- Returns the unfinished runs of people that may take tasks of a queue.
 create or replace function rdq._runs_of_people(queue text) returns setof rdq.run
 language sql stable
 -- Inlined. Reads run_open.
@@ -131,8 +128,8 @@ as $$
     and coalesce(r.filter ->> 'queue' = queue collate "C", rdq._permitted(queue, r.queues))
 $$;
 
-comment on function rdq._runs_of_people(text) is 'Returns the unfinished runs of people that may take tasks of a queue.';
-
+-- Returns those of the tasks that recovery leaves to a run: what that has sent, or has yet to get to. If it has more than
+-- 10,000 tasks left, these are not read, and all that had failed at its start count.
 create or replace function rdq._wanted_by(run rdq.run, task_ids uuid[], failed_ats timestamptz[]) returns setof uuid
 language plpgsql stable
 -- Runs with the settings of _candidates() or recoveries().
@@ -149,18 +146,15 @@ begin
 end
 $$;
 
-comment on function rdq._wanted_by(rdq.run, uuid[], timestamptz[]) is
-'Returns those of the tasks that recovery leaves to a run: what that has sent, or has yet to get to. If it has more than 10,000 tasks
-left, these are not read, and all that had failed at its start count.';
-
+-- Locks and returns the row of a queue that recovers; null if another transaction has it.
 create or replace function rdq._lock_recovery(queue text) returns rdq.recovery_queue
 language sql
 as $$
   select r from rdq.recovery_queue r where r.queue = _lock_recovery.queue collate "C" for update skip locked
 $$;
 
-comment on function rdq._lock_recovery(text) is 'Locks and returns the row of a queue that recovers; null if another transaction has it.';
-
+-- Takes the tickets and dedupe keys of dead letters that the caller has locked, and returns their ids. Leaves those whose key
+-- is held.
 create or replace function rdq._take_letters(task_ids uuid[]) returns uuid[]
 language plpgsql
 -- Runs with the settings of its callers.
@@ -174,16 +168,14 @@ begin
 end
 $$;
 
-comment on function rdq._take_letters(uuid[]) is
-'Takes the tickets and dedupe keys of dead letters that the caller has locked, and returns their ids. Leaves those whose key is held.';
-
+-- Tells whether the delay of a task has passed, or news lets it go early.
 create or replace function rdq._may_go(task rdq.recovery_task, has_news boolean) returns boolean
 language sql volatile
 return task.due_at <= clock_timestamp() and task.tries_left > 0
   or has_news and task.due_at is not null and task.news_left > 0 and task.tries_left > 1;
 
-comment on function rdq._may_go(rdq.recovery_task, boolean) is 'Tells whether the delay of a task has passed, or news lets it go early.';
-
+-- Sends those of the tasks that recovery follows and may send now, each for one attempt, and returns their ids. Without a run
+-- it is a probe.
 create or replace function rdq._send_extra(queue text, task_ids uuid[], run_id uuid, start_at timestamptz, per_second double precision default null)
 returns uuid[]
 language plpgsql
@@ -231,9 +223,7 @@ begin
 end
 $$;
 
-comment on function rdq._send_extra(text, uuid[], uuid, timestamptz, double precision) is
-'Sends those of the tasks that recovery follows and may send now, each for one attempt, and returns their ids. Without a run it is a probe.';
-
+-- Puts back what a run of recovery, or a recovery itself, has sent and no worker has claimed.
 create or replace function rdq._recall_sent(sender uuid) returns uuid[]
 language plpgsql
 set enable_seqscan = off
@@ -247,8 +237,7 @@ begin
 end
 $$;
 
-comment on function rdq._recall_sent(uuid) is 'Puts back what a run of recovery, or a recovery itself, has sent and no worker has claimed.';
-
+-- Stops or resumes the recovery of some causes for a person. Waits up to five seconds for a tick, then refuses (RD010).
 create or replace function rdq._set_stop(queue text, fingerprints text[], is_stopped boolean, reason text) returns void
 language plpgsql
 set lock_timeout = '5s'
@@ -276,6 +265,3 @@ exception when lock_not_available then
   perform rdq._refuse_busy(format('the recovery of queue "%s"', queue));
 end
 $$;
-
-comment on function rdq._set_stop(text, text[], boolean, text) is
-'Stops or resumes the recovery of some causes for a person. Waits up to five seconds for a tick, then refuses (RD010).';

@@ -1,5 +1,7 @@
 -- Recovering tasks: which tasks may still run without a person, and until when. A cancel takes these, and people are told of them.
 
+-- Returns those of the tasks that recovery may yet send. head is a task's letter or, if that is parked, the first letter of its
+-- lane.
 create or replace function rdq._may_recover(queue text, task_ids uuid[])
 returns table (task_id uuid, until timestamptz, head rdq.dead)
 language sql stable
@@ -15,9 +17,7 @@ as $$
     and ((h.letter).task_id is null or (select o.verdict in ('now', 'later') from rdq._candidates(queue, array[(h.letter).task_id]) o))
 $$;
 
-comment on function rdq._may_recover(text, uuid[]) is
-'Returns those of the tasks that recovery may yet send. head is a task''s letter or, if that is parked, the first letter of its lane.';
-
+-- Returns until when recovery tries a task that the caller may see, or null.
 create or replace function rdq._recover_until(queue text, task_id uuid) returns timestamptz
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -46,8 +46,6 @@ begin
 end
 $$;
 
-comment on function rdq._recover_until(text, uuid) is 'Returns until when recovery tries a task that the caller may see, or null.';
-
 create or replace view rdq.recovering_tasks with (security_barrier) as
 select k.task_id, k.queue, t.handler, t.lane, k.status, u.recover_until
 from rdq.queue_setting s
@@ -64,6 +62,7 @@ comment on view rdq.recovering_tasks is
 'The tasks that rdq keeps trying because of the setting `recover`. It shows the queues that you may see. `recover_until` is the end of
 `within`, or the deadline if that is sooner. `rdq.cancel` ends it. Each row is looked up by itself; `rdq.recoveries` counts many faster.';
 
+-- Says how many letters of a redrive recovery would send anyway, and how many it holds to be stale.
 create or replace function rdq._recovery_warnings(run rdq.run, criteria jsonb, task_ids uuid[]) returns setof text
 language sql stable
 -- Inlined. Looks up about 200 letters.
@@ -81,9 +80,6 @@ as $$
   ) w (letters, words)
   where w.letters > 0
 $$;
-
-comment on function rdq._recovery_warnings(rdq.run, jsonb, uuid[]) is
-'Says how many letters of a redrive recovery would send anyway, and how many it holds to be stale.';
 
 create or replace function rdq.left_out(queue text, task_ids uuid[] default null) returns table (reason text, words text, letters bigint)
 language plpgsql stable security definer
@@ -121,6 +117,7 @@ has `recover`.
 
 Errors: RD001, RD007.';
 
+-- Says why a source that recovers leaves out some of the newest 100 dead letters of a filter, or returns null.
 create or replace function rdq._left_out_in_words(queue text, filter jsonb) returns text
 language plpgsql stable
 set enable_seqscan = off
@@ -139,9 +136,7 @@ begin
 end
 $$;
 
-comment on function rdq._left_out_in_words(text, jsonb) is
-'Says why a source that recovers leaves out some of the newest 100 dead letters of a filter, or returns null.';
-
+-- Counts those of a source's dead letters that recovery leaves out, by reason.
 create or replace function rdq._reasons_left_out(queue text, examined rdq.dead[]) returns table (reason text, words text, letters bigint)
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -179,5 +174,3 @@ begin
   group by w.code, w.words;
 end
 $$;
-
-comment on function rdq._reasons_left_out(text, rdq.dead[]) is 'Counts those of a source''s dead letters that recovery leaves out, by reason.';

@@ -2,6 +2,7 @@
 --
 -- It deletes the ticket in rdq.dead. If somebody else redrives the same task, only one of the two finds that ticket.
 
+-- Refuses (RD001, RD002, RD007) a queue, handler or handler version that a redrive cannot send tasks to.
 create or replace function rdq._check_target(to_queue text, to_handler text, to_handler_version text) returns void
 language plpgsql
 as $$
@@ -20,9 +21,10 @@ begin
 end
 $$;
 
-comment on function rdq._check_target(text, text, text) is
-'Refuses (RD001, RD002, RD007) a queue, handler or handler version that a redrive cannot send tasks to.';
-
+-- Moves dead letters back to rdq.due, to another queue or handler if one is given. Every redrive goes through this
+-- function. The result says why a dead letter was skipped: key_held, a live task has its dedupe key; no_span, it was
+-- submitted after its own deadline and no other is given; out_of_order, its strict lane has not waited for it;
+-- locked, by another transaction. Tasks that are not dead are not returned.
 create or replace function rdq._redrive(
   task_ids uuid[],
   run_ats timestamptz[],
@@ -149,12 +151,7 @@ begin
 end
 $$;
 
-comment on function rdq._redrive(uuid[], timestamptz[], timestamptz, timestamptz, uuid, text, text, text, boolean) is
-'Moves dead letters back to rdq.due, to another queue or handler if one is given. Every redrive goes through this
-function. The result says why a dead letter was skipped: key_held, a live task has its dedupe key; no_span, it was
-submitted after its own deadline and no other is given; out_of_order, its strict lane has not waited for it;
-locked, by another transaction. Tasks that are not dead are not returned.';
-
+-- Gives tasks that are being redriven their new queue, handler and lane, and returns their tickets with these.
 create or replace function rdq._reroute(tickets rdq._ticket[], to_queue text, to_handler text, to_handler_version text)
 returns rdq._ticket[]
 language plpgsql
@@ -185,13 +182,8 @@ begin
 end
 $$;
 
-comment on function rdq._reroute(rdq._ticket[], text, text, text) is
-'Gives tasks that are being redriven their new queue, handler and lane, and returns their tickets with these.';
-
+-- Returns how long a task may take, from its earliest start to its deadline, or null if it has no deadline. A
+-- redrive gives it the same time again. Zero or less means that the task was submitted after its own deadline.
 create or replace function rdq._span(give_up_at timestamptz, run_at timestamptz, created_at timestamptz) returns interval
 language sql immutable parallel safe
 return give_up_at - coalesce(run_at, created_at);
-
-comment on function rdq._span(timestamptz, timestamptz, timestamptz) is
-'Returns how long a task may take, from its earliest start to its deadline, or null if it has no deadline. A
-redrive gives it the same time again. Zero or less means that the task was submitted after its own deadline.';

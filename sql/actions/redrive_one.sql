@@ -190,6 +190,8 @@ $$;
 comment on function rdq.redrive(uuid, jsonb, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer) is
 'Takes a new JSON payload.';
 
+-- Raises an error that says why a task is not redriven: it does not exist (RD003), or is not in the expected state
+-- (RD004).
 create or replace function rdq._refuse_to_redrive(task_id uuid) returns void
 language plpgsql
 as $$
@@ -209,7 +211,3 @@ begin
     hint = 'Only a dead letter can be redriven.';
 end
 $$;
-
-comment on function rdq._refuse_to_redrive(uuid) is
-'Raises an error that says why a task is not redriven: it does not exist (RD003), or is not in the expected state
-(RD004).';

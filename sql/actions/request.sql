@@ -24,6 +24,7 @@ $$;
 comment on function rdq.run_parameters() is
 'Lists the keys of the filter and the options of `rdq.start_run`. Each has the kind of its value and the verbs that take it.';
 
+-- Reads the options of a verb. Refuses (RD002) an unknown verb, key or value.
 create or replace function rdq._read_options(verb text, options jsonb) returns jsonb
 language plpgsql stable
 as $$
@@ -41,8 +42,7 @@ begin
 end
 $$;
 
-comment on function rdq._read_options(text, jsonb) is 'Reads the options of a verb. Refuses (RD002) an unknown verb, key or value.';
-
+-- Returns a run that has done nothing. Until it has an id, it only describes a call, such as one for a single task.
 create or replace function rdq._new_run(verb text, reason text, filter jsonb default '{}') returns rdq.run
 language plpgsql
 as $$
@@ -65,9 +65,8 @@ begin
 end
 $$;
 
-comment on function rdq._new_run(text, text, jsonb) is
-'Returns a run that has done nothing. Until it has an id, it only describes a call, such as one for a single task.';
-
+-- Returns the run that a caller asks for, with options that _read_options() has read. Refuses (RD001, RD002, RD003, RD007) an
+-- invalid one. If there is a precondition, it locks the queues, and narrows the filter to what came before seen_at.
 create or replace function rdq._requested(verb text, filter jsonb, options jsonb, task_ids uuid[]) returns rdq.run
 language plpgsql
 as $$
@@ -123,16 +122,13 @@ begin
 end
 $$;
 
-comment on function rdq._requested(text, jsonb, jsonb, uuid[]) is
-'Returns the run that a caller asks for, with options that _read_options() has read. Refuses (RD001, RD002, RD003, RD007) an invalid
-one. If there is a precondition, it locks the queues, and narrows the filter to what came before seen_at.';
-
+-- Returns what identifies a request of the caller's role, or null.
 create or replace function rdq._request_hash(request_id text) returns bytea
 language sql stable
 return sha256(convert_to(quote_literal(rdq._caller()) || request_id, 'UTF8'));
 
-comment on function rdq._request_hash(text) is 'Returns what identifies a request of the caller''s role, or null.';
-
+-- Returns the states that a run selects: those that are given, or else all that its verb takes of tasks that are named by their
+-- ids, and the usual ones of others. Refuses (RD002) a state that the verb does not take.
 create or replace function rdq._read_states(verb text, given jsonb, is_named boolean) returns text[]
 language plpgsql stable
 as $$
@@ -155,10 +151,7 @@ begin
 end
 $$;
 
-comment on function rdq._read_states(text, jsonb, boolean) is
-'Returns the states that a run selects: those that are given, or else all that its verb takes of tasks that are named by their ids,
-and the usual ones of others. Refuses (RD002) a state that the verb does not take.';
-
+-- Refuses (RD002) a null in the filter of a run, as from a subquery that found no row.
 create or replace function rdq._check_no_null(filter jsonb) returns void
 language plpgsql immutable
 as $$
@@ -173,8 +166,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_no_null(jsonb) is 'Refuses (RD002) a null in the filter of a run, as from a subquery that found no row.';
-
+-- Refuses (RD002) an invalid pace.
 create or replace function rdq._check_rate(spread interval, per_second double precision) returns void
 language plpgsql immutable
 as $$
@@ -189,8 +181,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_rate(interval, double precision) is 'Refuses (RD002) an invalid pace.';
-
+-- Adds up the rows of _choose() in a run.
 create or replace function rdq._with_counts(run rdq.run, counts jsonb) returns rdq.run
 language plpgsql stable
 as $$
@@ -210,8 +201,8 @@ begin
 end
 $$;
 
-comment on function rdq._with_counts(rdq.run, jsonb) is 'Adds up the rows of _choose() in a run.';
-
+-- Refuses (RD002, RD003, RD004, RD006, RD007) a run whose precondition does not hold, or that could not be applied to all its
+-- tasks.
 create or replace function rdq._check_run(run rdq.run, options jsonb, task_ids uuid[], edits jsonb[]) returns void
 language plpgsql stable
 as $$
@@ -230,9 +221,8 @@ begin
 end
 $$;
 
-comment on function rdq._check_run(rdq.run, jsonb, uuid[], jsonb[]) is
-'Refuses (RD002, RD003, RD004, RD006, RD007) a run whose precondition does not hold, or that could not be applied to all its tasks.';
-
+-- Refuses (RD004) if an unfinished run that began after seen_at will take selected tasks, or if an action since then may have
+-- added some.
 create or replace function rdq._check_no_newer(run rdq.run, task_ids uuid[], seen_at timestamptz) returns void
 language plpgsql stable
 as $$
@@ -273,9 +263,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_no_newer(rdq.run, uuid[], timestamptz) is
-'Refuses (RD004) if an unfinished run that began after seen_at will take selected tasks, or if an action since then may have added some.';
-
+-- Returns the five newest unfinished runs that will take selected tasks, and how many.
 create or replace function rdq._rivals(run rdq.run, task_ids uuid[], chosen uuid[], began_after timestamptz)
 returns table (verb text, run_id uuid, actor text, shared bigint)
 language plpgsql stable
@@ -310,9 +298,7 @@ begin
 end
 $$;
 
-comment on function rdq._rivals(rdq.run, uuid[], uuid[], timestamptz) is
-'Returns the five newest unfinished runs that will take selected tasks, and how many.';
-
+-- Refuses (RD004) if more dead letters match than were seen, or none.
 create or replace function rdq._check_seen_count(matched bigint, seen_count bigint) returns void
 language plpgsql immutable
 as $$
@@ -330,8 +316,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_seen_count(bigint, bigint) is 'Refuses (RD004) if more dead letters match than were seen, or none.';
-
+-- Refuses (RD004) a redrive that would break a strict order, unless that was allowed.
 create or replace function rdq._check_in_order(run rdq.run, task_ids uuid[]) returns void
 language plpgsql
 set enable_nestloop = on
@@ -360,9 +345,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_in_order(rdq.run, uuid[]) is
-'Refuses (RD004) a redrive that would break a strict order, unless that was allowed.';
-
+-- Refuses (RD006) a redrive that would bring a queue a larger payload than it accepts.
 create or replace function rdq._check_fit(run rdq.run, task_ids uuid[]) returns void
 language plpgsql
 set enable_nestloop = on
@@ -387,6 +370,3 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._check_fit(rdq.run, uuid[]) is
-'Refuses (RD006) a redrive that would bring a queue a larger payload than it accepts.';

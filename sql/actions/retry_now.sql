@@ -51,6 +51,8 @@ the clock was ahead when it was submitted or redriven; `rdq.correct_times` repai
 
 Errors: RD003, RD004 (the task is not retrying), RD007, RD010.';
 
+-- Makes waiting tasks due from start_at or now on, in the given order and at a rate, and returns their new tickets. Skips
+-- those that are due sooner anyway, are locked, or do not wait. No id may be given twice.
 create or replace function rdq._bring_forward(task_ids uuid[], per_second double precision default null, start_at timestamptz default null)
 returns rdq._ticket[]
 language plpgsql
@@ -79,7 +81,3 @@ begin
   return coalesce(tickets, '{}');
 end
 $$;
-
-comment on function rdq._bring_forward(uuid[], double precision, timestamptz) is
-'Makes waiting tasks due from start_at or now on, in the given order and at a rate, and returns their new tickets. Skips
-those that are due sooner anyway, are locked, or do not wait. No id may be given twice.';

@@ -94,6 +94,7 @@ has `changed` since. So only the last edit of a task can be undone, and only whi
 
 Errors: RD003, RD004 (the run is no redrive), RD010.';
 
+-- Reverts some tasks of a redrive, and counts them by their fate.
 create or replace function rdq._take_back(run rdq.run, task_ids uuid[], patterns text[], reason text)
 returns table (fate text, queue text, tasks bigint)
 language plpgsql
@@ -156,8 +157,7 @@ begin
 end
 $$;
 
-comment on function rdq._take_back(rdq.run, uuid[], text[], text) is 'Reverts some tasks of a redrive, and counts them by their fate.';
-
+-- Makes tasks the dead letters that they were, in their old queue and lane. The caller has taken their tickets.
 create or replace function rdq._put_back_letters(run rdq.run, sent rdq.redriven[]) returns void
 language plpgsql
 -- Runs with the settings of revert_run().
@@ -199,9 +199,7 @@ begin
 end
 $$;
 
-comment on function rdq._put_back_letters(rdq.run, rdq.redriven[]) is
-'Makes tasks the dead letters that they were, in their old queue and lane. The caller has taken their tickets.';
-
+-- Gives a task its payload of before a run. Returns its fate, or null if that was done already.
 create or replace function rdq._undo_edit(run rdq.run, task_id uuid, reason text) returns text
 language plpgsql
 -- Runs with the settings of revert_run().
@@ -219,8 +217,7 @@ begin
 end
 $$;
 
-comment on function rdq._undo_edit(rdq.run, uuid, text) is 'Gives a task its payload of before a run. Returns its fate, or null if that was done already.';
-
+-- Returns the row of the audit that gave a task its payload, if it was edited.
 create or replace function rdq._last_edit(task_id uuid) returns setof rdq.audit
 language sql stable
 -- Inlined.
@@ -228,8 +225,8 @@ as $$
   select a.* from rdq.audit a where a.task_id = _last_edit.task_id and a.before ? 'payload' order by a.at desc, a.id desc limit 1
 $$;
 
-comment on function rdq._last_edit(uuid) is 'Returns the row of the audit that gave a task its payload, if it was edited.';
-
+-- Leaves out the dead letters whose edit was undone after a time, or may be now. A run of that time has chosen them by a
+-- payload that they no longer have.
 create or replace function rdq._unreverted(task_ids uuid[], since timestamptz) returns uuid[]
 language plpgsql
 -- Runs with the settings of _act().
@@ -247,10 +244,7 @@ begin
 end
 $$;
 
-comment on function rdq._unreverted(uuid[], timestamptz) is
-'Leaves out the dead letters whose edit was undone after a time, or may be now. A run of that time has chosen them by a payload that they
-no longer have.';
-
+-- Tells whether an edit of a task was undone after a time.
 create or replace function rdq._was_reverted(task_id uuid, since timestamptz) returns boolean
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -259,5 +253,3 @@ begin
   return exists (select from rdq.audit a where a.task_id = _was_reverted.task_id and (a.at > since and a.action = 'revert') is true);
 end
 $$;
-
-comment on function rdq._was_reverted(uuid, timestamptz) is 'Tells whether an edit of a task was undone after a time.';

@@ -135,6 +135,7 @@ would still refuse to send it.
 
 Errors: RD001, RD002, RD007, RD010.';
 
+-- Tells whether a setting or a right can end the reason for which a letter is left out.
 create or replace function rdq._may_pass(headers jsonb) returns boolean
 language sql immutable
 return case headers ->> 'rdq_recovery'
@@ -143,8 +144,7 @@ return case headers ->> 'rdq_recovery'
   else headers ->> 'rdq_recovery' in ('no_destination', 'may_differ', 'unsendable', 'fans_out')
 end is true;
 
-comment on function rdq._may_pass(jsonb) is 'Tells whether a setting or a right can end the reason for which a letter is left out.';
-
+-- Returns the headers of a letter, with the verdict on its new description.
 create or replace function rdq._reviewed_headers(task rdq.task, letter jsonb) returns jsonb
 language plpgsql stable
 -- Runs with the settings of review_letters().
@@ -168,5 +168,3 @@ begin
   ));
 end
 $$;
-
-comment on function rdq._reviewed_headers(rdq.task, jsonb) is 'Returns the headers of a letter, with the verdict on its new description.';

@@ -73,6 +73,7 @@ They stay if it edits or moves `task_ids`.
 Errors: RD001, RD002, RD003, RD004 (the precondition fails, or a task would run out of order), RD006, RD007, RD010, RD011
 (`request_id` was used with another verb, selection, patch or target).';
 
+-- Stores a requested run with the ids of its tasks, and does its first step, of up to max_tasks.
 create or replace function rdq._start(run rdq.run, options jsonb, task_ids uuid[], edits jsonb[], max_tasks integer) returns rdq.run
 language plpgsql
 as $$
@@ -116,9 +117,7 @@ begin
 end
 $$;
 
-comment on function rdq._start(rdq.run, jsonb, uuid[], jsonb[], integer) is
-'Stores a requested run with the ids of its tasks, and does its first step, of up to max_tasks.';
-
+-- Stores a new run. Returns false if its request is known; waits if another transaction is storing the same.
 create or replace function rdq._store_run(run rdq.run) returns boolean
 language plpgsql
 set lock_timeout = '5s'
@@ -137,9 +136,7 @@ begin
 end
 $$;
 
-comment on function rdq._store_run(rdq.run) is
-'Stores a new run. Returns false if its request is known; waits if another transaction is storing the same.';
-
+-- Returns the run that the same request has started before. Refuses (RD011) if that one does something else.
 create or replace function rdq._started_before(run rdq.run, task_ids uuid[]) returns rdq.run
 language plpgsql
 as $$
@@ -168,6 +165,3 @@ begin
   return known;
 end
 $$;
-
-comment on function rdq._started_before(rdq.run, uuid[]) is
-'Returns the run that the same request has started before. Refuses (RD011) if that one does something else.';

@@ -7,6 +7,8 @@
 -- Previews, runs and the released calls that act at once all read it with _choose(). A task of a queue in which the caller is
 -- no operator is never selected, and its id counts as unknown.
 
+-- Returns a row for each state of the selected tasks, with their number in each queue and the oldest `most` ids, or all. The
+-- other rows count what is left out, by the reason.
 create or replace function rdq._choose(run rdq.run, task_ids uuid[], most bigint default null)
 returns table (state text, left_out text, tasks bigint, queues jsonb, ids uuid[])
 language plpgsql stable
@@ -62,10 +64,7 @@ begin
 end
 $$;
 
-comment on function rdq._choose(rdq.run, uuid[], bigint) is
-'Returns a row for each state of the selected tasks, with their number in each queue and the oldest `most` ids, or all. The
-other rows count what is left out, by the reason.';
-
+-- Returns the filter of a run as it is matched: without what came after its start.
 create or replace function rdq._criteria(run rdq.run) returns jsonb
 language sql stable
 return rdq._until(
@@ -73,8 +72,7 @@ return rdq._until(
   run.began_at + interval '1 microsecond'
 );
 
-comment on function rdq._criteria(rdq.run) is 'Returns the filter of a run as it is matched: without what came after its start.';
-
+-- Returns the tasks that match, among task_ids unless that is null. seq is set for a letter that its strict lane waits for.
 create or replace function rdq._selected(run rdq.run, criteria jsonb, task_ids uuid[])
 returns table (task_id uuid, queue text, state text, at timestamptz, lane_id uuid, seq bigint, left_out text)
 language sql stable
@@ -105,9 +103,8 @@ as $$
     and (select a.finished_at >= rdq._bound(criteria, 'until') from rdq.attempt a where a.task_id = t.task_id order by a.attempt_no desc limit 1) is not true
 $$;
 
-comment on function rdq._selected(rdq.run, jsonb, uuid[]) is
-'Returns the tasks that match, among task_ids unless that is null. seq is set for a letter that its strict lane waits for.';
-
+-- Returns the tasks that a run takes, some perhaps twice. chosen has all that are not dead, or is null. It needs the settings
+-- of _choose().
 create or replace function rdq._selected_ids(run rdq.run, task_ids uuid[], chosen uuid[]) returns table (task_id uuid)
 language plpgsql stable
 as $$
@@ -119,9 +116,7 @@ begin
 end
 $$;
 
-comment on function rdq._selected_ids(rdq.run, uuid[], uuid[]) is
-'Returns the tasks that a run takes, some perhaps twice. chosen has all that are not dead, or is null. It needs the settings of _choose().';
-
+-- Returns the tickets of the selected dead letters, archived or not, and of those that recovery is trying.
 create or replace function rdq._letters_of(run rdq.run, criteria jsonb, task_ids uuid[]) returns setof rdq.archived
 language sql stable
 -- Inlined.
@@ -135,8 +130,7 @@ as $$
   select d.*, null from rdq._letters_out(task_ids) d where 'dead' = any (run.states) and rdq._matches(d, criteria, run.queues) is true
 $$;
 
-comment on function rdq._letters_of(rdq.run, jsonb, uuid[]) is 'Returns the tickets of the selected dead letters, archived or not, and of those that recovery is trying.';
-
+-- Returns the tickets of those tasks that are dead or archived, as far as states has that.
 create or replace function rdq._letters_among(task_ids uuid[], states text[]) returns setof rdq.archived
 language plpgsql stable
 set enable_seqscan = off
@@ -160,8 +154,8 @@ begin
 end
 $$;
 
-comment on function rdq._letters_among(uuid[], text[]) is 'Returns the tickets of those tasks that are dead or archived, as far as states has that.';
-
+-- Returns the selected tasks that wait or run. The conditions on errors apply to the last failure, and so do those on times,
+-- except that a cancel goes by the time of the submit.
 create or replace function rdq._live(run rdq.run, criteria jsonb, task_ids uuid[])
 returns table (task_id uuid, queue text, state text, at timestamptz)
 language plpgsql stable
@@ -226,10 +220,7 @@ begin
 end
 $$;
 
-comment on function rdq._live(rdq.run, jsonb, uuid[]) is
-'Returns the selected tasks that wait or run. The conditions on errors apply to the last failure, and so do those on times,
-except that a cancel goes by the time of the submit.';
-
+-- Returns the queue of a task, and its state.
 create or replace function rdq._state_of(id uuid) returns table (queue text, state text)
 language sql stable
 -- Inlined. It finds letters as _letters_among() does, if its caller has the same settings.
@@ -246,8 +237,7 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._state_of(uuid) is 'Returns the queue of a task, and its state.';
-
+-- Returns a row for each id, with nulls unless it is a task in a queue that matches patterns.
 create or replace function rdq._states_of(task_ids uuid[], patterns text[]) returns table (task_id uuid, queue text, state text)
 language plpgsql stable
 set enable_seqscan = off
@@ -261,8 +251,8 @@ begin
 end
 $$;
 
-comment on function rdq._states_of(uuid[], text[]) is 'Returns a row for each id, with nulls unless it is a task in a queue that matches patterns.';
-
+-- Analyzes the tables that have filled since they were found empty. The planner would take any index for as good as the primary
+-- key, and read all of it for each lookup.
 create or replace function rdq._analyze_flooded() returns void
 language plpgsql
 as $$
@@ -286,7 +276,3 @@ begin
   end loop;
 end
 $$;
-
-comment on function rdq._analyze_flooded() is
-'Analyzes the tables that have filled since they were found empty. The planner would take any index for as good as the primary
-key, and read all of it for each lookup.';

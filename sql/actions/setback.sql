@@ -7,6 +7,7 @@
 -- are computed now, because a stored fingerprint may be of an older rule. If only one of them has a stack, as after a
 -- hand-over, the error type and the masked message decide.
 
+-- Returns the columns of run_status() about the tasks that are failing or have died again.
 create or replace function rdq._setback(run rdq.run, out summary text, out retrying bigint, out next_attempt_at timestamptz, out failures jsonb)
 language plpgsql stable
 as $$
@@ -29,8 +30,8 @@ begin
 end
 $$;
 
-comment on function rdq._setback(rdq.run) is 'Returns the columns of run_status() about the tasks that are failing or have died again.';
-
+-- Returns those among max_tasks undecided tasks of a redrive that have failed or lost their lease since it sent them.
+-- due_at is null while a task runs.
 create or replace function rdq._failing_again(redrive_id uuid, max_tasks integer)
 returns table (task_id uuid, queue text, failed_at timestamptz, due_at timestamptz)
 language plpgsql stable
@@ -55,10 +56,7 @@ begin
 end
 $$;
 
-comment on function rdq._failing_again(uuid, integer) is
-'Returns those among max_tasks undecided tasks of a redrive that have failed or lost their lease since it sent them.
-due_at is null while a task runs.';
-
+-- Returns the column failures of run_status(), for these retrying tasks and the latest max_dead dead letters of a redrive.
 create or replace function rdq._failures_again(redrive_id uuid, retrying uuid[], max_dead bigint, patterns text[]) returns jsonb
 language plpgsql stable
 set enable_seqscan = off
@@ -130,9 +128,7 @@ begin
 end
 $$;
 
-comment on function rdq._failures_again(uuid, uuid[], bigint, text[]) is
-'Returns the column failures of run_status(), for these retrying tasks and the latest max_dead dead letters of a redrive.';
-
+-- Returns the end of a sentence about total tasks, such as ": KeyError, the same cause", or null if there are no failures.
 create or replace function rdq._failures_in_words(failures jsonb, total bigint, names_types boolean) returns text
 language sql stable
 as $$
@@ -159,9 +155,6 @@ as $$
     group by t.same_cause
   ) s
 $$;
-
-comment on function rdq._failures_in_words(jsonb, bigint, boolean) is
-'Returns the end of a sentence about total tasks, such as ": KeyError, the same cause", or null if there are no failures.';
 
 create or replace function rdq.cause_name(filter jsonb) returns text
 language plpgsql stable security definer

@@ -120,6 +120,7 @@ comment on function rdq.run_status(uuid) is
 
 Errors: RD003.';
 
+-- Makes a sentence of the code that a run waits with.
 create or replace function rdq._wait_in_words(code text) returns text
 language sql immutable
 return case code
@@ -134,8 +135,8 @@ return case code
   when 'no_tick' then 'no worker has continued it for a minute: start one, or call rdq.tick'
 end;
 
-comment on function rdq._wait_in_words(text) is 'Makes a sentence of the code that a run waits with.';
-
+-- Counts the tasks of a redrive that their lane or queue holds back, by cause: among 200 that it has sent, or else among the
+-- next 200.
 create or replace function rdq._held_up_by(redrive_id uuid) returns jsonb
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -164,9 +165,7 @@ begin
 end
 $$;
 
-comment on function rdq._held_up_by(uuid) is
-'Counts the tasks of a redrive that their lane or queue holds back, by cause: among 200 that it has sent, or else among the next 200.';
-
+-- Returns the patch of a run as the caller may see it, or null.
 create or replace function rdq._shown_patch(run rdq.run) returns text
 language plpgsql stable
 as $$
@@ -185,8 +184,7 @@ begin
 end
 $$;
 
-comment on function rdq._shown_patch(rdq.run) is 'Returns the patch of a run as the caller may see it, or null.';
-
+-- Returns the columns of run_status() about what is left of a redrive, and about brokers.
 create or replace function rdq._outlook(run rdq.run)
 returns table (still_dead bigint, presumed text, sent_to text[], window_ends_at timestamptz, intake_missing boolean, unheard text[])
 language plpgsql stable rows 1
@@ -225,8 +223,6 @@ begin
   return next;
 end
 $$;
-
-comment on function rdq._outlook(rdq.run) is 'Returns the columns of run_status() about what is left of a redrive, and about brokers.';
 
 create or replace function rdq.run_tasks(run_id uuid, max_rows integer default 100, after text default null, only_state text default null)
 returns table (task_id uuid, queue text, fate text, state text, page text)

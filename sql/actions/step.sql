@@ -18,6 +18,7 @@ comment on function rdq.advance_run(uuid, integer) is
 'Does a step of one run, as `rdq.tick` would. Returns how many tasks it handled. It does nothing if another session is
 doing a step. Call it, each time in a new transaction, where no worker ticks. Errors: RD002, RD003.';
 
+-- Does a step of a run. Returns nulls if it is locked, or has nothing left to do or count.
 create or replace function rdq._advance(run_id uuid, max_tasks integer, out run rdq.run, out handled bigint)
 language plpgsql
 as $$
@@ -36,8 +37,7 @@ begin
 end
 $$;
 
-comment on function rdq._advance(uuid, integer) is 'Does a step of a run. Returns nulls if it is locked, or has nothing left to do or count.';
-
+-- Does one step of a run, whose row the caller has locked, and stores it.
 create or replace function rdq._step(run rdq.run, max_tasks integer) returns rdq.run
 language plpgsql
 as $$
@@ -82,8 +82,8 @@ begin
 end
 $$;
 
-comment on function rdq._step(rdq.run, integer) is 'Does one step of a run, whose row the caller has locked, and stores it.';
-
+-- Applies the verb of a run to its next tasks, and says in state_code what it then waits for. held and holds are those of
+-- _pressure().
 create or replace function rdq._work(run rdq.run, max_tasks integer, held bigint, holds jsonb) returns rdq.run
 language plpgsql
 as $$
@@ -162,9 +162,7 @@ begin
 end
 $$;
 
-comment on function rdq._work(rdq.run, integer, bigint, jsonb) is
-'Applies the verb of a run to its next tasks, and says in state_code what it then waits for. held and holds are those of _pressure().';
-
+-- Stores and counts the fate of some tasks of a run. One that is sent again has had its fate.
 create or replace function rdq._with_fate(run rdq.run, state text, fate text, task_ids uuid[]) returns rdq.run
 language plpgsql
 as $$
@@ -190,8 +188,8 @@ begin
 end
 $$;
 
-comment on function rdq._with_fate(rdq.run, text, text, uuid[]) is 'Stores and counts the fate of some tasks of a run. One that is sent again has had its fate.';
-
+-- Adds the outcomes in rdq.redriven to the counts of their redrive, and deletes those rows. So the tasks that a redrive has sent
+-- are always those that succeeded, died again or were cancelled, and those that are undecided.
 create or replace function rdq._count_outcomes(run rdq.run) returns rdq.run
 language plpgsql
 set enable_seqscan = off
@@ -229,10 +227,7 @@ begin
 end
 $$;
 
-comment on function rdq._count_outcomes(rdq.run) is
-'Adds the outcomes in rdq.redriven to the counts of their redrive, and deletes those rows. So the tasks that a redrive has sent
-are always those that succeeded, died again or were cancelled, and those that are undecided.';
-
+-- Stores what a run has become. It is settled when it has finished, and all that it sent has ended.
 create or replace function rdq._saved(run rdq.run) returns rdq.run
 language plpgsql
 as $$
@@ -255,5 +250,3 @@ begin
   return run;
 end
 $$;
-
-comment on function rdq._saved(rdq.run) is 'Stores what a run has become. It is settled when it has finished, and all that it sent has ended.';

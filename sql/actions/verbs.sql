@@ -3,6 +3,7 @@
 -- Each verb locks a ticket or skips it, and moves only a task that is still as it was selected. So runs may overlap, and
 -- whoever takes the ticket first has the task. A call for one task waits for its ticket, and is then a case of many.
 
+-- Defines the verbs: the states that each takes, in the order in which a run gets to them, and those that a filter selects unasked.
 create or replace function rdq._verbs() returns table (verb text, takes text[], unasked text[])
 language sql immutable
 as $$
@@ -14,15 +15,13 @@ as $$
     ('purge', '{dead,archived,succeeded}', '{dead}')
 $$;
 
-comment on function rdq._verbs() is
-'Defines the verbs: the states that each takes, in the order in which a run gets to them, and those that a filter selects unasked.';
-
+-- Returns the names of the verbs.
 create or replace function rdq._verb_names() returns text[]
 language sql immutable
 return array(select v.verb from rdq._verbs() v);
 
-comment on function rdq._verb_names() is 'Returns the names of the verbs.';
-
+-- Applies the verb of a run to tasks that were selected in this state, and returns their ids by their fate: done, locked by another
+-- transaction, changed by somebody else, or why the verb refused. entry is the row for the audit, of which each queue gets one.
 create or replace function rdq._act(run rdq.run, state text, task_ids uuid[], entry jsonb default null)
 returns table (fate text, ids uuid[])
 language plpgsql
@@ -100,10 +99,7 @@ begin
 end
 $$;
 
-comment on function rdq._act(rdq.run, text, uuid[], jsonb) is
-'Applies the verb of a run to tasks that were selected in this state, and returns their ids by their fate: done, locked by another
-transaction, changed by somebody else, or why the verb refused. entry is the row for the audit, of which each queue gets one.';
-
+-- Says why a verb has left a task alone.
 create or replace function rdq._why_unmoved(run rdq.run, state text, task_id uuid) returns text
 language plpgsql stable
 -- Runs with the settings of _act().
@@ -126,8 +122,7 @@ begin
 end
 $$;
 
-comment on function rdq._why_unmoved(rdq.run, text, uuid) is 'Says why a verb has left a task alone.';
-
+-- Applies a verb to a task whose ticket the caller has locked, and returns its fate.
 create or replace function rdq._act_on_one(verb text, state text, task_id uuid, reason text, before jsonb default null, after jsonb default null)
 returns text
 language plpgsql
@@ -143,8 +138,7 @@ begin
 end
 $$;
 
-comment on function rdq._act_on_one(text, text, uuid, text, jsonb, jsonb) is 'Applies a verb to a task whose ticket the caller has locked, and returns its fate.';
-
+-- Redrives dead letters as a run says: at its pace, to its target and with its edit.
 create or replace function rdq._send_letters(run rdq.run, task_ids uuid[], out moved uuid[], out refused uuid[], out reasons text[])
 language plpgsql
 as $$
@@ -167,8 +161,7 @@ begin
 end
 $$;
 
-comment on function rdq._send_letters(rdq.run, uuid[]) is 'Redrives dead letters as a run says: at its pace, to its target and with its edit.';
-
+-- Makes a run send letters as they are, whenever they died: to send them again, or if parked.
 create or replace function rdq._unedited(run rdq.run) returns rdq.run
 language sql stable
 as $$
@@ -177,8 +170,7 @@ as $$
   )
 $$;
 
-comment on function rdq._unedited(rdq.run) is 'Makes a run send letters as they are, whenever they died: to send them again, or if parked.';
-
+-- Makes retrying tasks due at the pace of a run, which then follows their outcomes. One that is due sooner keeps its time.
 create or replace function rdq._end_backoffs(run rdq.run, task_ids uuid[]) returns table (task_id uuid, queue text)
 language plpgsql
 -- Runs with the settings of _act().
@@ -203,9 +195,7 @@ begin
 end
 $$;
 
-comment on function rdq._end_backoffs(rdq.run, uuid[]) is
-'Makes retrying tasks due at the pace of a run, which then follows their outcomes. One that is due sooner keeps its time.';
-
+-- Writes a row of the audit for each queue of some tasks. If the filter lists ids, each row gets those of its own queue.
 create or replace function rdq._audit_tasks(entry jsonb, reason text, task_ids uuid[], queues text[]) returns void
 language sql
 as $$
@@ -219,9 +209,7 @@ as $$
   order by t.queue
 $$;
 
-comment on function rdq._audit_tasks(jsonb, text, uuid[], text[]) is
-'Writes a row of the audit for each queue of some tasks. If the filter lists ids, each row gets those of its own queue.';
-
+-- Returns how many of the first tasks it takes for their payloads, and their edits in a run, to reach max_bytes.
 create or replace function rdq._within_bytes(task_ids uuid[], max_bytes bigint, run_id uuid default null, out tasks integer, out bytes bigint)
 language plpgsql stable
 set enable_seqscan = off
@@ -245,6 +233,3 @@ begin
   where w.total - w.bytes < max_bytes;
 end
 $$;
-
-comment on function rdq._within_bytes(uuid[], bigint, uuid) is
-'Returns how many of the first tasks it takes for their payloads, and their edits in a run, to reach max_bytes.';

@@ -1,5 +1,7 @@
 -- Warnings: what a preview says could go wrong with a redrive. Beyond 10,000 tasks, those that need the task's row are estimated.
 
+-- Returns warnings about what could go wrong if a redrive started now, one sentence each. counts are those of
+-- _preview().
 create or replace function rdq._letter_warnings(run rdq.run, task_ids uuid[], counts jsonb) returns text[]
 language plpgsql stable
 set enable_nestloop = on
@@ -100,10 +102,7 @@ begin
 end
 $$;
 
-comment on function rdq._letter_warnings(rdq.run, uuid[], jsonb) is
-'Returns warnings about what could go wrong if a redrive started now, one sentence each. counts are those of
-_preview().';
-
+-- Warns of retrying tasks whose next attempt is their last, since ending a backoff resets no budget.
 create or replace function rdq._retry_warnings(task_ids uuid[]) returns text[]
 language plpgsql stable
 as $$
@@ -124,9 +123,8 @@ begin
 end
 $$;
 
-comment on function rdq._retry_warnings(uuid[]) is
-'Warns of retrying tasks whose next attempt is their last, since ending a backoff resets no budget.';
-
+-- Warns of fields in which a sample of the tasks differs, of arrays, and of a name that is written like a path. No slow start
+-- notices a wrong payload that the receiver accepts.
 create or replace function rdq._edit_warnings(run rdq.run, task_ids uuid[]) returns text[]
 language plpgsql stable
 set enable_nestloop = on
@@ -173,10 +171,7 @@ begin
 end
 $$;
 
-comment on function rdq._edit_warnings(rdq.run, uuid[]) is
-'Warns of fields in which a sample of the tasks differs, of arrays, and of a name that is written like a path. No slow start notices
-a wrong payload that the receiver accepts.';
-
+-- Says where a redrive would send the letters of brokers, and how many of them it cannot send.
 create or replace function rdq._broker_warnings(run rdq.run, task_ids uuid[]) returns text[]
 language plpgsql stable
 set enable_nestloop = on
@@ -243,6 +238,3 @@ begin
   );
 end
 $$;
-
-comment on function rdq._broker_warnings(rdq.run, uuid[]) is
-'Says where a redrive would send the letters of brokers, and how many of them it cannot send.';

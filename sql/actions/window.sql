@@ -11,6 +11,7 @@
 -- A resume begins a new round, which has earned nothing yet. A slow start sends new first tasks, then the rest, and last what was
 -- failing or dead, so that a few hopeless tasks cannot halt every round. Where an order is kept, those have to come first.
 
+-- Gives a run the window of slow start.
 create or replace function rdq._with_slow_start(run rdq.run) returns rdq.run
 language plpgsql immutable
 as $$
@@ -25,8 +26,7 @@ begin
 end
 $$;
 
-comment on function rdq._with_slow_start(rdq.run) is 'Gives a run the window of slow start.';
-
+-- Fits a slow start to the queues of its tasks. If one keeps an order, the oldest tasks go first.
 create or replace function rdq._suited_to(run rdq.run, queues text[]) returns rdq.run
 language plpgsql stable
 as $$
@@ -42,26 +42,22 @@ begin
 end
 $$;
 
-comment on function rdq._suited_to(rdq.run, text[]) is 'Fits a slow start to the queues of its tasks. If one keeps an order, the oldest tasks go first.';
-
+-- Counts the tasks that a redrive has sent, and whose end it has not counted.
 create or replace function rdq._undecided(run rdq.run) returns bigint
 language sql immutable
 return case run.verb when 'redrive' then run.done - run.succeeded - run.died - run.cancelled else 0 end;
 
-comment on function rdq._undecided(rdq.run) is 'Counts the tasks that a redrive has sent, and whose end it has not counted.';
-
+-- Tells whether a run waits for all its first tasks to succeed.
 create or replace function rdq._is_on_trial(run rdq.run) returns boolean
 language sql immutable
 return not run.is_open and run.window_growth is null;
 
-comment on function rdq._is_on_trial(rdq.run) is 'Tells whether a run waits for all its first tasks to succeed.';
-
+-- Returns how many tasks a run may have out, or null if its window is open.
 create or replace function rdq._window_size(run rdq.run) returns bigint
 language sql immutable
 return case when not run.is_open then run.window_first + coalesce(run.window_growth, 0) * run.round_succeeded end;
 
-comment on function rdq._window_size(rdq.run) is 'Returns how many tasks a run may have out, or null if its window is open.';
-
+-- Returns how many tasks a run may take now, and what limits that; null if only max_tasks does. held is that of _pressure().
 create or replace function rdq._room_in(run rdq.run, held bigint, max_tasks integer, out tasks bigint, out limit_by text)
 language plpgsql
 as $$
@@ -90,9 +86,7 @@ begin
 end
 $$;
 
-comment on function rdq._room_in(rdq.run, bigint, integer) is
-'Returns how many tasks a run may take now, and what limits that; null if only max_tasks does. held is that of _pressure().';
-
+-- Opens the window of a trial that the judge has passed, or that has nothing left to try.
 create or replace function rdq._opened_if_proven(run rdq.run) returns rdq.run
 language plpgsql stable
 as $$
@@ -107,8 +101,7 @@ begin
 end
 $$;
 
-comment on function rdq._opened_if_proven(rdq.run) is 'Opens the window of a trial that the judge has passed, or that has nothing left to try.';
-
+-- Forgets what a run has earned and lost, and puts its first tasks in front.
 create or replace function rdq._begin_round(run rdq.run) returns rdq.run
 language plpgsql
 as $$
@@ -131,8 +124,7 @@ begin
 end
 $$;
 
-comment on function rdq._begin_round(rdq.run) is 'Forgets what a run has earned and lost, and puts its first tasks in front.';
-
+-- Chooses the tasks that go first: spread over causes, lanes and ages, since a fix may cure only some.
 create or replace function rdq._first_tasks(run rdq.run) returns table (state text, task_ids uuid[])
 language plpgsql stable
 set enable_seqscan = off
@@ -190,8 +182,7 @@ begin
 end
 $$;
 
-comment on function rdq._first_tasks(rdq.run) is 'Chooses the tasks that go first: spread over causes, lanes and ages, since a fix may cure only some.';
-
+-- Decides how a stopped run would go on.
 create or replace function rdq._on_resume(run rdq.run) returns text
 language sql immutable
 return case
@@ -201,8 +192,7 @@ return case
   else 'open'
 end;
 
-comment on function rdq._on_resume(rdq.run) is 'Decides how a stopped run would go on.';
-
+-- Begins a new round for a run that is resumed, in which only later failures count.
 create or replace function rdq._next_round(run rdq.run) returns rdq.run
 language plpgsql
 set enable_seqscan = off
@@ -239,8 +229,8 @@ begin
 end
 $$;
 
-comment on function rdq._next_round(rdq.run) is 'Begins a new round for a run that is resumed, in which only later failures count.';
-
+-- Starts tasks of an earlier round again: redrives those that are dead, and makes those that wait due. It leaves what somebody
+-- else has redriven, cancelled or archived since, and letters whose edit was undone.
 create or replace function rdq._send_again(run rdq.run, task_ids uuid[]) returns rdq.run
 language plpgsql
 set enable_seqscan = off
@@ -277,7 +267,3 @@ begin
   return run;
 end
 $$;
-
-comment on function rdq._send_again(rdq.run, uuid[]) is
-'Starts tasks of an earlier round again: redrives those that are dead, and makes those that wait due. It leaves what somebody else has
-redriven, cancelled or archived since, and letters whose edit was undone.';

@@ -102,6 +102,7 @@ comment on function rdq.drop_queue(text) is
 'Drops a queue that holds no task, neither live nor ended. Its endpoints are dropped too, each with a row in the
 audit. Errors: RD001, RD004, RD007, RD010.';
 
+-- Creates a queue or changes its settings. Every change of settings goes through this function.
 create or replace function rdq._configure(queue text, settings jsonb, action text) returns void
 language plpgsql
 set lock_timeout = '5s'
@@ -160,16 +161,12 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._configure(text, jsonb, text) is
-'Creates a queue or changes its settings. Every change of settings goes through this function.';
-
+-- Returns checked settings in which a rule matches the type of error that it names, even if that was copied from a chat message.
 create or replace function rdq._with_pasted_rules(settings jsonb) returns jsonb
 language sql immutable
 return jsonb_set_lax(settings, '{error_rules}', rdq._from_chat(settings ->> 'error_rules')::jsonb, null_value_treatment => 'return_target');
 
-comment on function rdq._with_pasted_rules(jsonb) is
-'Returns checked settings in which a rule matches the type of error that it names, even if that was copied from a chat message.';
-
+-- Returns the settings of a queue that can hold tasks back.
 create or replace function rdq._flow_settings(settings rdq.queue) returns jsonb
 language sql stable
 return jsonb_build_array(
@@ -177,8 +174,8 @@ return jsonb_build_array(
   settings.lane_on_dead, settings.breaker
 );
 
-comment on function rdq._flow_settings(rdq.queue) is 'Returns the settings of a queue that can hold tasks back.';
-
+-- Stores those of the checked settings that _other_settings() returns, and tells whether one has changed. The caller has locked
+-- the queue. Refuses (RD001, RD007) a new target of events to which the caller could not submit.
 create or replace function rdq._set_other_settings(queue text, settings jsonb) returns boolean
 language plpgsql
 as $$
@@ -207,7 +204,3 @@ begin
   return found;
 end
 $$;
-
-comment on function rdq._set_other_settings(text, jsonb) is
-'Stores those of the checked settings that _other_settings() returns, and tells whether one has changed. The caller has locked
-the queue. Refuses (RD001, RD007) a new target of events to which the caller could not submit.';

@@ -2,6 +2,8 @@
 --
 -- Whoever sets these is told at once, and the doctor says the same later.
 
+-- Returns a sentence if the queue has its own max_attempts or ladder, whose end a task with AMBIGUOUS failures never reaches;
+-- else no row.
 create or replace function rdq._cut_schedule(q rdq.queue) returns setof text
 language sql stable
 as $$
@@ -23,9 +25,7 @@ as $$
     and (rdq._classify(null, null, q.error_rules) = 'AMBIGUOUS' or exists (select from rdq.endpoint e where e.queue = q.queue))
 $$;
 
-comment on function rdq._cut_schedule(rdq.queue) is
-'Returns a sentence if the queue has its own max_attempts or ladder, whose end a task with AMBIGUOUS failures never reaches; else no row.';
-
+-- Raises a notice if the settings that were just given concern the schedule, and it ends early.
 create or replace function rdq._warn_of_schedule(queue text, given jsonb) returns void
 language plpgsql stable
 as $$
@@ -39,6 +39,3 @@ begin
   end loop;
 end
 $$;
-
-comment on function rdq._warn_of_schedule(text, jsonb) is
-'Raises a notice if the settings that were just given concern the schedule, and it ends early.';

@@ -137,14 +137,16 @@ comment on function rdq.my_access() is
 other roles count, and so do those that another capability includes. The owner of the schema has all, in `{*}`.
 Every capability may call it.';
 
+-- Returns the private functions that call a handler in SQL. They have only the rights of their caller, who must be able to
+-- execute them.
 create or replace function rdq._handler_functions() returns text[]
 language sql immutable
 return '{_check_handlers, _find_handler, _arguments_of, _plan_call, _misfit, _as_jsonb, _as_text, _call_handler, _pass_on_cancel,
   _payload_failure, _sql_failure, _sql_stack}'::text[];
 
-comment on function rdq._handler_functions() is
-'Returns the private functions that call a handler in SQL. They have only the rights of their caller, who must be able to execute them.';
-
+-- Defines the capabilities: which others each includes, and which functions and views it adds. `upkeep` is what
+-- workers, operators and servers have in common. A viewer has `_word_characters` because the `fingerprint` of 0.2.0 calls
+-- it with the caller's rights, and such a call may be under way during an upgrade.
 create or replace function rdq._capabilities()
 returns table (capability text, includes text[], names text[])
 language sql immutable
@@ -191,11 +193,7 @@ as $$
       end_session, session_has_ended, known_tasks, known_redrive}')
 $$;
 
-comment on function rdq._capabilities() is
-'Defines the capabilities: which others each includes, and which functions and views it adds. `upkeep` is what
-workers, operators and servers have in common. A viewer has `_word_characters` because the `fingerprint` of 0.2.0 calls
-it with the caller''s rights, and such a call may be under way during an upgrade.';
-
+-- Returns every function and view that a capability gives, or null if there is no such capability.
 create or replace function rdq._capability_names(capability text) returns text[]
 language sql immutable
 as $$
@@ -206,9 +204,7 @@ as $$
   where wanted.capability = _capability_names.capability collate "C"
 $$;
 
-comment on function rdq._capability_names(text) is
-'Returns every function and view that a capability gives, or null if there is no such capability.';
-
+-- Gives a role the privileges of a capability.
 create or replace function rdq._grant(role text, capability text) returns void
 language plpgsql
 as $$
@@ -235,14 +231,12 @@ begin
 end
 $$;
 
-comment on function rdq._grant(text, text) is 'Gives a role the privileges of a capability.';
-
+-- Returns the role with this name, or null if there is none.
 create or replace function rdq._role(name text) returns regrole
 language sql stable strict
 return to_regrole(quote_ident(name));
 
-comment on function rdq._role(text) is 'Returns the role with this name, or null if there is none.';
-
+-- Deletes the grants and tokens of roles that have been dropped.
 create or replace function rdq._forget_lost_roles() returns void
 language plpgsql
 as $$
@@ -258,8 +252,8 @@ begin
 end
 $$;
 
-comment on function rdq._forget_lost_roles() is 'Deletes the grants and tokens of roles that have been dropped.';
-
+-- Returns what PUBLIC may use in the schema: normally nothing, but every function after a restore without
+-- privileges.
 create or replace function rdq._open_to_public() returns setof text
 language sql stable
 as $$
@@ -273,10 +267,7 @@ as $$
     and has_table_privilege('public', c.oid, 'select,insert,update,delete,truncate')
 $$;
 
-comment on function rdq._open_to_public() is
-'Returns what PUBLIC may use in the schema: normally nothing, but every function after a restore without
-privileges.';
-
+-- Refuses (RD002, RD003) an unknown capability or role.
 create or replace function rdq._check_access(role text, capability text) returns void
 language plpgsql stable
 as $$
@@ -295,8 +286,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_access(text, text) is 'Refuses (RD002, RD003) an unknown capability or role.';
-
+-- Refuses (RD003) an unknown role.
 create or replace function rdq._check_role(role text) returns void
 language plpgsql stable
 as $$
@@ -309,8 +299,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_role(text) is 'Refuses (RD003) an unknown role.';
-
+-- Refuses (RD007) a caller that does not have the capability in every queue.
 create or replace function rdq._require_all_queues(capability text) returns void
 language plpgsql stable
 as $$
@@ -322,6 +311,3 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._require_all_queues(text) is
-'Refuses (RD007) a caller that does not have the capability in every queue.';

@@ -7,6 +7,7 @@
 -- Strangers write these headers. What cannot be read is ignored, nothing raises an error, and only twelve headers with four
 -- values each are read.
 
+-- Decides the class of an HTTP answer that is no success.
 create or replace function rdq._answer_class(answer jsonb) returns text
 language plpgsql stable
 as $$
@@ -24,8 +25,8 @@ begin
 end
 $$;
 
-comment on function rdq._answer_class(jsonb) is 'Decides the class of an HTTP answer that is no success.';
-
+-- Returns the wait that an HTTP answer has asked for with Retry-After, or else the one inferred from the reset of a quota. Each
+-- may be zero or null. A reset counts only if nothing remains, or the status is 429; then for a minute at most if some remains.
 create or replace function rdq._answer_waits(answer jsonb, moment timestamptz, out asked interval, out inferred interval)
 language plpgsql stable
 as $$
@@ -55,10 +56,7 @@ begin
 end
 $$;
 
-comment on function rdq._answer_waits(jsonb, timestamptz) is
-'Returns the wait that an HTTP answer has asked for with Retry-After, or else the one inferred from the reset of a quota. Each may be
-zero or null. A reset counts only if nothing remains, or the status is 429; then for a minute at most if some remains.';
-
+-- Returns a row for each quota that the headers tell of: what remains of it, and the seconds until it is reset. Either may be null.
 create or replace function rdq._quotas(headers jsonb, moment timestamptz) returns table (remaining numeric, reset numeric)
 language sql stable
 as $$
@@ -81,9 +79,7 @@ as $$
   from unnest((regexp_split_to_array(regexp_replace(headers ->> 'ratelimit', '"[^"]*"', '', 'g'), ',(?! *[a-z]+=)'))[:4]) i (item)
 $$;
 
-comment on function rdq._quotas(jsonb, timestamptz) is
-'Returns a row for each quota that the headers tell of: what remains of it, and the seconds until it is reset. Either may be null.';
-
+-- Returns the first four values of a header, in lower case and without days of the week.
 create or replace function rdq._header_items(content text) returns text[]
 language sql immutable
 -- The comma after the day of the week separates nothing.
@@ -91,8 +87,8 @@ return (regexp_split_to_array(
   regexp_replace(btrim(lower(content collate "C"), E' \t'), '(mon|tue|wed|thu|fri|sat|sun)[a-z]*,? +', '', 'g'), E'[ \t]*,[ \t]*'
 ))[:4];
 
-comment on function rdq._header_items(text) is 'Returns the first four values of a header, in lower case and without days of the week.';
-
+-- Reads a value of a header as seconds from the moment: a number, a Unix time, a duration such as 6m0s, or a date. Returns
+-- null for anything else.
 create or replace function rdq._header_seconds(name text, item text, moment timestamptz) returns numeric
 language plpgsql stable strict
 as $$
@@ -111,10 +107,7 @@ begin
 end
 $$;
 
-comment on function rdq._header_seconds(text, text, timestamptz) is
-'Reads a value of a header as seconds from the moment: a number, a Unix time, a duration such as 6m0s, or a date. Returns
-null for anything else.';
-
+-- Reads a date of HTTP or ISO 8601, as _header_items() returns it. Returns null for anything else.
 create or replace function rdq._header_time(item text, moment timestamptz) returns timestamptz
 language plpgsql stable strict
 as $$
@@ -139,9 +132,7 @@ exception when data_exception then
 end
 $$;
 
-comment on function rdq._header_time(text, timestamptz) is
-'Reads a date of HTTP or ISO 8601, as _header_items() returns it. Returns null for anything else.';
-
+-- Returns the headers of an answer that are read or kept, by name in lower case. Any other may be a secret.
 create or replace function rdq._answer_headers(answer jsonb) returns jsonb
 language plpgsql immutable
 as $$
@@ -160,9 +151,8 @@ begin
 end
 $$;
 
-comment on function rdq._answer_headers(jsonb) is
-'Returns the headers of an answer that are read or kept, by name in lower case. Any other may be a secret.';
-
+-- Returns the detail of a failure that has none of its own: the first of its strictest HTTP answers, or null. A body may quote
+-- the payload, and a detail is in no log, event or fingerprint.
 create or replace function rdq._answer_detail(chains jsonb) returns jsonb
 language plpgsql stable
 as $$
@@ -178,18 +168,14 @@ begin
 end
 $$;
 
-comment on function rdq._answer_detail(jsonb) is
-'Returns the detail of a failure that has none of its own: the first of its strictest HTTP answers, or null. A body may quote
-the payload, and a detail is in no log, event or fingerprint.';
-
+-- Returns the links of chains that have more of an HTTP answer than its status.
 create or replace function rdq._answers(chains jsonb) returns setof jsonb
 language sql immutable
 as $$
   select jsonb_path_query(chains, '$[*][*] ? (@.status.type() == "number" && (exists(@.headers) || exists(@.body)))')
 $$;
 
-comment on function rdq._answers(jsonb) is 'Returns the links of chains that have more of an HTTP answer than its status.';
-
+-- Returns a text of an answer, cut and without control characters.
 create or replace function rdq._printable(content text, max_bytes integer) returns text
 language plpgsql immutable strict
 as $$
@@ -199,5 +185,3 @@ begin
   return rdq._clip(content, max_bytes);
 end
 $$;
-
-comment on function rdq._printable(text, integer) is 'Returns a text of an answer, cut and without control characters.';

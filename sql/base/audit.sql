@@ -64,6 +64,7 @@ comment on function rdq.audit_verb(text) is
 'Returns the verb of a row of the audit, whichever call has written it: `redrive`, `cancel`, `archive`, `restore`, `purge` or
 `erase`. It is null for every other `action`, such as the pause of a run. Both the start of a run and its batches have a verb.';
 
+-- Writes a row of the audit. Everything that is audited goes through this function. Keeps at most 4 KiB of a reason.
 create or replace function rdq._audit(
   action text,
   queue text default null,
@@ -91,9 +92,7 @@ begin
 end
 $$;
 
-comment on function rdq._audit(text, text, uuid, uuid, jsonb, bigint, text, jsonb, jsonb) is
-'Writes a row of the audit. Everything that is audited goes through this function. Keeps at most 4 KiB of a reason.';
-
+-- Refuses (RD007) every update of the audit, also by the owner, but that of an erasure which it records.
 create or replace function rdq._refuse_audit_change() returns trigger
 language plpgsql
 as $$
@@ -111,8 +110,8 @@ begin
 end
 $$;
 
-comment on function rdq._refuse_audit_change() is 'Refuses (RD007) every update of the audit, also by the owner, but that of an erasure which it records.';
-
+-- Refuses (RD007) to delete rows of the audit, unless the same transaction has written a row that records exactly
+-- this.
 create or replace function rdq._check_audit_purge() returns trigger
 language plpgsql
 as $$
@@ -134,10 +133,6 @@ begin
   return null;
 end
 $$;
-
-comment on function rdq._check_audit_purge() is
-'Refuses (RD007) to delete rows of the audit, unless the same transaction has written a row that records exactly
-this.';
 
 -- Only where they are missing or disabled: creating a trigger blocks every writer of the audit until the upgrade ends.
 do $$

@@ -3,6 +3,8 @@
 -- In a batch, a failure that repeats may be sent as a number: the position of the first, counted from 1. named_stack.sql has
 -- a second short form. The front of a Citus cluster has both files too, because it splits batches.
 
+-- Returns for each element its own position, or that of the failure which it repeats, or null if it is no failure. Refuses
+-- (RD002) an invalid one.
 create or replace function rdq._failure_numbers(failures jsonb[], are_submitted boolean) returns integer[]
 language plpgsql
 as $$
@@ -21,22 +23,18 @@ begin
 end
 $$;
 
-comment on function rdq._failure_numbers(jsonb[], boolean) is
-'Returns for each element its own position, or that of the failure which it repeats, or null if it is no failure. Refuses
-(RD002) an invalid one.';
-
+-- Tells whether a value is the position of an element before this place.
 create or replace function rdq._is_earlier(number jsonb, place bigint) returns boolean
 language sql immutable
 return case when jsonb_typeof(number) = 'number' then number::numeric between 1 and place - 1 and min_scale(number::numeric) = 0 else false end;
 
-comment on function rdq._is_earlier(jsonb, bigint) is 'Tells whether a value is the position of an element before this place.';
-
+-- Returns what an error calls the failure at a place of a batch.
 create or replace function rdq._failure_name(place bigint, are_submitted boolean) returns text
 language sql stable
 return case when are_submitted then format('tasks[%s]: error', place - 1) else format('failures[%s]', place) end;
 
-comment on function rdq._failure_name(bigint, boolean) is 'Returns what an error calls the failure at a place of a batch.';
-
+-- Refuses (RD002) a failure that is not an object, or has an unknown class. Long texts are not refused; they are cut
+-- later. Nor is a value of another kind, because a refused report would lose its attempt, and those of its batch.
 create or replace function rdq._check_failure(argument text, failure jsonb) returns void
 language plpgsql
 as $$
@@ -51,10 +49,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_failure(text, jsonb) is
-'Refuses (RD002) a failure that is not an object, or has an unknown class. Long texts are not refused; they are cut
-later. Nor is a value of another kind, because a refused report would lose its attempt, and those of its batch.';
-
+-- Refuses (RD002) an unknown error class.
 create or replace function rdq._check_class(argument text, class text) returns void
 language plpgsql immutable
 as $$
@@ -67,17 +62,12 @@ begin
 end
 $$;
 
-comment on function rdq._check_class(text, text) is 'Refuses (RD002) an unknown error class.';
-
+-- Tells whether a text is an error class, or null.
 create or replace function rdq._is_class(class text) returns boolean
 language sql immutable
 return class is null or class collate "C" in ('TRANSIENT', 'PERMANENT', 'AMBIGUOUS');
 
-comment on function rdq._is_class(text) is 'Tells whether a text is an error class, or null.';
-
+-- Reads hold_lane or still_running; null for null. Both only make tasks wait, so whatever is not plainly false is true.
 create or replace function rdq._is_set(flag text) returns boolean
 language sql immutable
 return flag collate "C" not in ('false', '0', '');
-
-comment on function rdq._is_set(text) is
-'Reads hold_lane or still_running; null for null. Both only make tasks wait, so whatever is not plainly false is true.';

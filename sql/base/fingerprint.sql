@@ -26,6 +26,8 @@ comment on function rdq.fingerprint(text, text, text) is
 'Returns the fingerprint of a failure that has no stack and names no cause. Its 16 hexadecimal digits are computed from
 the handler, the error type, and the message, in which data is masked and codes are kept.';
 
+-- Returns the fingerprint of a failure. cause is the name that the failure gave to its cause, if any. The _shared_frames() of
+-- its template save time, and never change the result.
 create or replace function rdq._fingerprint(handler text, error_type text, message text, stack text, cause text, shared_frames text)
 returns text
 language plpgsql stable parallel safe
@@ -41,22 +43,17 @@ begin
 end
 $$;
 
-comment on function rdq._fingerprint(text, text, text, text, text, text) is
-'Returns the fingerprint of a failure. cause is the name that the failure gave to its cause, if any. The _shared_frames() of
-its template save time, and never change the result.';
-
+-- Returns the fingerprint of a single failure.
 create or replace function rdq._fingerprint(handler text, error_type text, message text, stack text, cause text) returns text
 language sql stable parallel safe
 return rdq._fingerprint(handler, error_type, message, stack, cause, null);
 
-comment on function rdq._fingerprint(text, text, text, text, text) is 'Returns the fingerprint of a single failure.';
-
+-- Returns the hash of the parts of a fingerprint.
 create or replace function rdq._fingerprint_hash(handler text, error_type text, wording text, frames text) returns text
 language sql stable parallel safe
 return left(encode(sha256(convert_to(concat(handler, E'\n', error_type, E'\n', wording, E'\n' || frames), 'UTF8')), 'hex'), 16);
 
-comment on function rdq._fingerprint_hash(text, text, text, text) is 'Returns the hash of the parts of a fingerprint.';
-
+-- Returns what a failure and its root cause say, without their data.
 create or replace function rdq._wording(message text, stack text) returns text
 language plpgsql stable parallel safe
 as $$
@@ -73,8 +70,8 @@ begin
 end
 $$;
 
-comment on function rdq._wording(text, text) is 'Returns what a failure and its root cause say, without their data.';
-
+-- Returns the fingerprint that a task gets if it dies of this attempt. The dead reason stands in for a missing error type;
+-- the attempt is null if the task never ran.
 create or replace function rdq._cause_of(handler text, attempt rdq.attempt, reason text, shared_frames text) returns text
 language sql stable parallel safe
 return rdq._fingerprint(
@@ -82,23 +79,18 @@ return rdq._fingerprint(
   nullif(attempt.detail ->> 'rdq_cause', ''), shared_frames
 );
 
-comment on function rdq._cause_of(text, rdq.attempt, text, text) is
-'Returns the fingerprint that a task gets if it dies of this attempt. The dead reason stands in for a missing error type;
-the attempt is null if the task never ran.';
-
+-- Returns the fingerprint of a single attempt.
 create or replace function rdq._cause_of(handler text, attempt rdq.attempt, reason text) returns text
 language sql stable parallel safe
 return rdq._cause_of(handler, attempt, reason, null);
 
-comment on function rdq._cause_of(text, rdq.attempt, text) is 'Returns the fingerprint of a single attempt.';
-
+-- Returns the letters and digits for a bracket expression.
 create or replace function rdq._word_characters() returns text
 language sql immutable parallel safe
 -- Beyond ASCII, everything but the Unicode blocks of punctuation and symbols.
 return E'0-9A-Za-z\\u00c0-\\u1fff\\u2c00-\\u2dff\\u3040-\\U0010ffff';
 
-comment on function rdq._word_characters() is 'Returns the letters and digits for a bracket expression.';
-
+-- Returns a message with its data masked, followed by its codes.
 create or replace function rdq._gist(message text) returns text
 language plpgsql immutable strict parallel safe
 as $$
@@ -163,8 +155,7 @@ begin
 end
 $$;
 
-comment on function rdq._gist(text) is 'Returns a message with its data masked, followed by its codes.';
-
+-- Returns the numbers in a message that are codes or statuses, and not data.
 create or replace function rdq._codes(message text) returns text
 language plpgsql immutable strict parallel safe
 as $$
@@ -206,16 +197,13 @@ begin
 end
 $$;
 
-comment on function rdq._codes(text) is 'Returns the numbers in a message that are codes or statuses, and not data.';
-
+-- Splits a text so that the matches of a pattern are the even elements. To judge the matches of a small pattern one by one
+-- takes a fifth of the time of a pattern that has lists of words and looks around.
 create or replace function rdq._split_around(message text, pattern text) returns text[]
 language sql immutable parallel safe
 return string_to_array(regexp_replace(message collate "C", pattern, E'\x1f\\&\x1f', 'g'), E'\x1f');
 
-comment on function rdq._split_around(text, text) is
-'Splits a text so that the matches of a pattern are the even elements. To judge the matches of a small pattern one by one
-takes a fifth of the time of a pattern that has lists of words and looks around.';
-
+-- Masks what a message quotes, except for names and for messages within it. It ends after the fortieth quotation.
 create or replace function rdq._unquoted(message text) returns text
 language plpgsql immutable strict parallel safe
 as $$
@@ -266,9 +254,7 @@ begin
 end
 $$;
 
-comment on function rdq._unquoted(text) is
-'Masks what a message quotes, except for names and for messages within it. It ends after the fortieth quotation.';
-
+-- Returns the type and message of the error with which a chain of errors began; null if the stack shows no chain.
 create or replace function rdq._root_cause(stack text) returns text
 language plpgsql immutable strict parallel safe
 as $$
@@ -295,9 +281,8 @@ begin
 end
 $$;
 
-comment on function rdq._root_cause(text) is
-'Returns the type and message of the error with which a chain of errors began; null if the stack shows no chain.';
-
+-- Returns the fingerprints of many attempts, in their order. Equal failures get one, and the frames of a stack are read once.
+-- The attempts are held in memory, so give it about a thousand at a time.
 create or replace function rdq._causes_of(handlers text[], attempts rdq.attempt[], reasons text[] default null) returns text[]
 language plpgsql stable
 set enable_seqscan = off
@@ -328,7 +313,3 @@ begin
   );
 end
 $$;
-
-comment on function rdq._causes_of(text[], rdq.attempt[], text[]) is
-'Returns the fingerprints of many attempts, in their order. Equal failures get one, and the frames of a stack are read once.
-The attempts are held in memory, so give it about a thousand at a time.';

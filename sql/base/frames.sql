@@ -3,6 +3,8 @@
 -- To read them takes longer than all else in a death. So a batch reads them once for each template (see stack.sql). That is
 -- only right where the message cannot change them, so what _frames() looks for must be known to the two functions after it.
 
+-- Returns the frames of the application in a stack, each once, and without what a deploy changes: folders and line
+-- numbers. Returns null if there are none.
 create or replace function rdq._frames(stack text) returns text
 language plpgsql immutable strict parallel safe
 as $$
@@ -57,10 +59,8 @@ begin
 end
 $$;
 
-comment on function rdq._frames(text) is
-'Returns the frames of the application in a stack, each once, and without what a deploy changes: folders and line
-numbers. Returns null if there are none.';
-
+-- Returns the frames of all stacks of a template whose message _adds_no_frame(): empty if they have none, and null if they may
+-- differ.
 create or replace function rdq._shared_frames(template text) returns text
 language plpgsql immutable strict parallel safe
 as $$
@@ -78,17 +78,14 @@ begin
 end
 $$;
 
-comment on function rdq._shared_frames(text) is
-'Returns the frames of all stacks of a template whose message _adds_no_frame(): empty if they have none, and null if they may differ.';
-
+-- Tells whether nothing in a message can be taken for a frame of its stack, or hide one.
 create or replace function rdq._adds_no_frame(message text, stack text) returns boolean
 language sql immutable parallel safe
 -- The lines of a message could also push frames beyond the 500 lines that are read.
 return E'\n ' || message collate "C" not like all (array[E'\n  %', E'\n \t%', E'\n |%', '%  File "%', '% go /%'])
   and (strpos(message collate "C", E'\n') = 0 or message collate "C" !~ E'\n[ \t|]' and cardinality(string_to_array(stack collate "C", E'\n')) <= 500);
 
-comment on function rdq._adds_no_frame(text, text) is 'Tells whether nothing in a message can be taken for a frame of its stack, or hide one.';
-
+-- Takes the columns queue and stack of attempts, and returns the _shared_frames() of each template that several of them have.
 create or replace function rdq._frames_by_key(queues text[], stacks text[]) returns jsonb
 language plpgsql stable parallel safe
 set enable_seqscan = off
@@ -104,6 +101,3 @@ begin
   );
 end
 $$;
-
-comment on function rdq._frames_by_key(text[], text[]) is
-'Takes the columns queue and stack of attempts, and returns the _shared_frames() of each template that several of them have.';

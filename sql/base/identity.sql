@@ -34,6 +34,7 @@ return encode(
 comment on function rdq.uuid_v7() is
 'Returns a new UUID of version 7 (RFC 9562, section 5.7). It sorts by time with a precision of one millisecond.';
 
+-- Refuses (RD010) a call that has waited for a lock until its lock_timeout.
 create or replace function rdq._refuse_busy(what text) returns void
 language plpgsql
 as $$
@@ -45,9 +46,7 @@ begin
 end
 $$;
 
-comment on function rdq._refuse_busy(text) is
-'Refuses (RD010) a call that has waited for a lock until its lock_timeout.';
-
+-- Refuses (RD007) a session whose role, set by SET ROLE, it may no longer use.
 create or replace function rdq._refuse_lost_role() returns name
 language plpgsql stable
 as $$
@@ -59,9 +58,7 @@ begin
 end
 $$;
 
-comment on function rdq._refuse_lost_role() is
-'Refuses (RD007) a session whose role, set by SET ROLE, it may no longer use.';
-
+-- Returns the role whose rights count: the one set by SET ROLE, otherwise the session user.
 create or replace function rdq._caller() returns name
 language sql stable
 -- Connection poolers and REST gateways use SET ROLE. Only the setting shows it, because in a security definer function
@@ -74,25 +71,19 @@ return case
   else rdq._refuse_lost_role()
 end;
 
-comment on function rdq._caller() is
-'Returns the role whose rights count: the one set by SET ROLE, otherwise the session user.';
-
+-- Returns who acts, for the audit: the setting rdq.actor (at most 240 bytes of it), otherwise the session user.
 create or replace function rdq._actor() returns text
 language sql stable
 return rdq._clip(coalesce(nullif(pg_catalog.current_setting('rdq.actor', true), ''), session_user::text), 240);
 
-comment on function rdq._actor() is
-'Returns who acts, for the audit: the setting rdq.actor (at most 240 bytes of it), otherwise the session user.';
-
+-- Converts a glob into a LIKE pattern. In a glob, * stands for any text and ? for one character.
 create or replace function rdq._like(glob text) returns text
 language sql immutable strict parallel safe
 return translate(
   replace(replace(replace(glob collate "C", E'\\', E'\\\\'), '%', E'\\%'), '_', E'\\_'), '*?', '%_'
 );
 
-comment on function rdq._like(text) is
-'Converts a glob into a LIKE pattern. In a glob, * stands for any text and ? for one character.';
-
+-- Returns the queues in which the caller has a capability, as LIKE patterns; null for the owner, who may act in all.
 create or replace function rdq._queue_patterns(capability text) returns text[]
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -107,9 +98,7 @@ begin
 end
 $$;
 
-comment on function rdq._queue_patterns(text) is
-'Returns the queues in which the caller has a capability, as LIKE patterns; null for the owner, who may act in all.';
-
+-- Returns the queues in which a role was granted a capability, as LIKE patterns.
 create or replace function rdq._granted(role_name name, capability text) returns setof text
 language sql stable
 as $$
@@ -121,22 +110,17 @@ as $$
     and pg_has_role(role_name, a.role::oid, 'usage')
 $$;
 
-comment on function rdq._granted(name, text) is 'Returns the queues in which a role was granted a capability, as LIKE patterns.';
-
+-- Tells whether the caller has the owner's rights. This is cheaper than _queue_patterns().
 create or replace function rdq._is_owner() returns boolean
 language sql stable
 return pg_has_role(rdq._caller(), current_user, 'usage');
 
-comment on function rdq._is_owner() is
-'Tells whether the caller has the owner''s rights. This is cheaper than _queue_patterns().';
-
+-- Tells whether a queue matches the patterns that _queue_patterns() returned.
 create or replace function rdq._permitted(queue text, patterns text[]) returns boolean
 language sql immutable parallel safe
 return patterns is null or queue collate "C" like any (patterns);
 
-comment on function rdq._permitted(text, text[]) is
-'Tells whether a queue matches the patterns that _queue_patterns() returned.';
-
+-- Refuses (RD007) a caller that does not have the capability in the queue.
 create or replace function rdq._require(capability text, queue text) returns void
 language plpgsql stable
 as $$
@@ -158,9 +142,8 @@ begin
 end
 $$;
 
-comment on function rdq._require(text, text) is
-'Refuses (RD007) a caller that does not have the capability in the queue.';
-
+-- Refuses (RD007) a caller that has the capability in no queue. It is for calls that name no queue. The privilege to execute
+-- them proves nothing, because default privileges may give it to any role.
 create or replace function rdq._require_anywhere(capability text) returns void
 language plpgsql stable
 as $$
@@ -173,20 +156,15 @@ begin
 end
 $$;
 
-comment on function rdq._require_anywhere(text) is
-'Refuses (RD007) a caller that has the capability in no queue. It is for calls that name no queue. The privilege to execute
-them proves nothing, because default privileges may give it to any role.';
-
+-- Sends a notification, unless the server's notification queue is half full. Any role that can connect can fill that
+-- queue, and every transaction that notifies fails once it is full. Without notifications, runners find their work
+-- by polling. Nor is one sent for another node of Citus, because a transaction that has notified cannot be prepared.
 create or replace function rdq._notify(channel text, payload text) returns void
 language sql volatile
 -- It is one expression, so that it is inlined.
 return case when pg_notification_queue_usage() < 0.5 and not rdq._called_by_citus() then pg_notify(channel, payload) end;
 
-comment on function rdq._notify(text, text) is
-'Sends a notification, unless the server''s notification queue is half full. Any role that can connect can fill that
-queue, and every transaction that notifies fails once it is full. Without notifications, runners find their work
-by polling. Nor is one sent for another node of Citus, because a transaction that has notified cannot be prepared.';
-
+-- Refuses (RD002) a number of rows or tasks that one call does not accept.
 create or replace function rdq._check_count(argument text, count integer) returns void
 language plpgsql immutable
 as $$
@@ -199,16 +177,12 @@ begin
 end
 $$;
 
-comment on function rdq._check_count(text, integer) is
-'Refuses (RD002) a number of rows or tasks that one call does not accept.';
-
+-- Tells whether one call accepts this number of rows or tasks; null for null.
 create or replace function rdq._is_count(count integer) returns boolean
 language sql immutable
 return count between 1 and 10000;
 
-comment on function rdq._is_count(integer) is
-'Tells whether one call accepts this number of rows or tasks; null for null.';
-
+-- Refuses (RD002) a value that is none of the choices.
 create or replace function rdq._check_choice(argument text, value text, choices text[]) returns void
 language plpgsql immutable
 as $$
@@ -221,8 +195,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_choice(text, text, text[]) is 'Refuses (RD002) a value that is none of the choices.';
-
+-- Refuses (RD002) an invalid name of a queue or handler.
 create or replace function rdq._check_name(argument text, name text) returns void
 language plpgsql immutable
 as $$
@@ -235,11 +208,8 @@ begin
 end
 $$;
 
-comment on function rdq._check_name(text, text) is 'Refuses (RD002) an invalid name of a queue or handler.';
-
+-- Tells whether a text is a valid name of a queue or handler; null for null.
 create or replace function rdq._is_name(name text) returns boolean
 language sql immutable parallel safe
 -- Checks the length first, so that the pattern is not applied to megabytes.
 return octet_length(name) <= 240 and name collate "C" ~ '^[a-z0-9][a-z0-9._-]*$';
-
-comment on function rdq._is_name(text) is 'Tells whether a text is a valid name of a queue or handler; null for null.';

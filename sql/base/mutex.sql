@@ -4,6 +4,8 @@
 -- Only functions of rdq can do that, whereas any role that can connect can take an advisory lock and keep it. A mutex is
 -- not a row in a table, which a restore or a replica could lose or duplicate.
 
+-- Takes the mutex that a table stands for, until the transaction ends. Returns false if another session, or a vacuum
+-- of the table, has it.
 create or replace function rdq._try_mutex(place regclass) returns boolean
 language plpgsql
 as $$
@@ -15,10 +17,8 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._try_mutex(regclass) is
-'Takes the mutex that a table stands for, until the transaction ends. Returns false if another session, or a vacuum
-of the table, has it.';
-
+-- Takes the mutex that a table stands for, until the transaction ends. Waits up to five seconds for another session,
+-- then refuses (RD010).
 create or replace function rdq._await_mutex(place regclass, what text) returns void
 language plpgsql
 set lock_timeout = '5s'
@@ -29,7 +29,3 @@ exception when lock_not_available then
   perform rdq._refuse_busy(what);
 end
 $$;
-
-comment on function rdq._await_mutex(regclass, text) is
-'Takes the mutex that a table stands for, until the transaction ends. Waits up to five seconds for another session,
-then refuses (RD010).';

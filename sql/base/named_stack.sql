@@ -7,6 +7,8 @@
 -- stack of another has only that position, under the key rdq_stack. So always read a stack with _stack_in(). Whoever
 -- takes failures in another way removes that key.
 
+-- Returns a batch, counted from 1, in which each [n, failure] has become an object. Refuses (RD002) a wrong position, and
+-- stacks that are too large.
 create or replace function rdq._resolve_stacks(failures jsonb[], are_submitted boolean) returns jsonb[]
 language plpgsql
 as $$
@@ -60,16 +62,13 @@ begin
 end
 $$;
 
-comment on function rdq._resolve_stacks(jsonb[], boolean) is
-'Returns a batch, counted from 1, in which each [n, failure] has become an object. Refuses (RD002) a wrong position, and stacks that
-are too large.';
-
+-- Tells whether an element of a batch has the form [n, failure].
 create or replace function rdq._names_a_stack(given jsonb) returns boolean
 language sql immutable
 return (jsonb_typeof(given -> 1) = 'object' and given -> 2 is null) is true;
 
-comment on function rdq._names_a_stack(jsonb) is 'Tells whether an element of a batch has the form [n, failure].';
-
+-- Returns the stack and message of a failure, and how often the message is in the stack. fits_others says that what is stored
+-- of this stack is also right for another message.
 create or replace function rdq._named_stack(
   failure jsonb,
   longest integer,
@@ -96,22 +95,15 @@ begin
 end
 $$;
 
-comment on function rdq._named_stack(jsonb, integer) is
-'Returns the stack and message of a failure, and how often the message is in the stack. fits_others says that what is stored of this
-stack is also right for another message.';
-
+-- Returns the position of the failure whose stack is stored for failures[number]; usually that is its own.
 create or replace function rdq._stack_number(failures jsonb[], number bigint) returns bigint
 language sql immutable
 return coalesce((failures[number] -> 'rdq_stack')::bigint, number);
 
-comment on function rdq._stack_number(jsonb[], bigint) is
-'Returns the position of the failure whose stack is stored for failures[number]; usually that is its own.';
-
+-- Returns the stack of failures[number], whether it was sent or named.
 create or replace function rdq._stack_in(failures jsonb[], number bigint) returns text
 language sql immutable
 return coalesce(failures[number] ->> 'stack', replace(
   (failures[rdq._stack_number(failures, number)] ->> 'stack') collate "C",
   coalesce(failures[rdq._stack_number(failures, number)] ->> 'message', ''), coalesce(failures[number] ->> 'message', '')
 ));
-
-comment on function rdq._stack_in(jsonb[], bigint) is 'Returns the stack of failures[number], whether it was sent or named.';

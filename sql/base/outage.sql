@@ -4,6 +4,7 @@
 -- never changes the class, because the handler may have charged a card before it met that error. It tells recovery that
 -- the error is no bug, and its headers say how long to wait (see policy.sql). A hint that is malformed says nothing.
 
+-- Tells whether any hint of a failure has the status, or else a code, of an outage.
 create or replace function rdq._hints_at_outage(hints jsonb) returns boolean
 language plpgsql immutable
 as $$
@@ -29,22 +30,18 @@ begin
 end
 $$;
 
-comment on function rdq._hints_at_outage(jsonb) is 'Tells whether any hint of a failure has the status, or else a code, of an outage.';
-
+-- Tells whether a worker has said enough of a failure to tell it from a bug: a class, an HTTP answer, or the hint of an outage.
 create or replace function rdq._is_classified(failure jsonb) returns boolean
 language sql immutable
 return failure @? '$ ? (@.class != null || @.chains[*][*].class != null || @.chains[*][*].status != null)'
   or failure ? 'hints' and rdq._hints_at_outage(failure -> 'hints');
 
-comment on function rdq._is_classified(jsonb) is
-'Tells whether a worker has said enough of a failure to tell it from a bug: a class, an HTTP answer, or the hint of an outage.';
-
+-- Returns the length of an array, and 0 for anything else.
 create or replace function rdq._length_of(list jsonb) returns integer
 language sql immutable parallel safe
 return case when jsonb_typeof(list) = 'array' then jsonb_array_length(list) else 0 end;
 
-comment on function rdq._length_of(jsonb) is 'Returns the length of an array, and 0 for anything else.';
-
+-- Tells whether a status of HTTP, or a reply of SMTP, speaks of the service.
 create or replace function rdq._is_outage_status(status numeric) returns boolean
 language sql immutable parallel safe
 -- Libraries keep the statuses of HTTP and the replies of SMTP in the same places, so one list serves both.
@@ -54,8 +51,7 @@ return status in (401, 403) -- our own key is wrong
   -- The server is at fault, or SMTP refuses our login. With 501, and from 550, SMTP refuses one address or message.
   or status between 500 and 549 and status <> 501;
 
-comment on function rdq._is_outage_status(numeric) is 'Tells whether a status of HTTP, or a reply of SMTP, speaks of the service.';
-
+-- Tells whether a SQLSTATE speaks of the database, and not of the statement.
 create or replace function rdq._is_outage_sqlstate(code text) returns boolean
 language sql immutable parallel safe
 return code like '08___' -- no connection
@@ -65,8 +61,7 @@ return code like '08___' -- no connection
   or code in ('28000', '28P01') -- our own login is wrong
   or code = '57014'; -- a statement has timed out
 
-comment on function rdq._is_outage_sqlstate(text) is 'Tells whether a SQLSTATE speaks of the database, and not of the statement.';
-
+-- Tells whether the type or the code of an error is a common name for an outage.
 create or replace function rdq._is_outage_name(name text) returns boolean
 language plpgsql immutable parallel safe
 as $$
@@ -91,8 +86,8 @@ begin
 end
 $$;
 
-comment on function rdq._is_outage_name(text) is 'Tells whether the type or the code of an error is a common name for an outage.';
-
+-- Tells whether an error speaks of its destination. One that is AMBIGUOUS only by default does not: it may be a bug after the
+-- effect.
 create or replace function rdq._blames_destination(attempt rdq.attempt, settings rdq.queue) returns boolean
 language plpgsql stable
 as $$
@@ -106,6 +101,3 @@ begin
   end is true;
 end
 $$;
-
-comment on function rdq._blames_destination(rdq.attempt, rdq.queue) is
-'Tells whether an error speaks of its destination. One that is AMBIGUOUS only by default does not: it may be a bug after the effect.';

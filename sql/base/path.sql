@@ -6,6 +6,7 @@
 --
 -- There is no [0]. Which item comes first is chance, so a path by position would hide or select only some of what was meant.
 
+-- Returns the keys of a path such as $.items[*]."card number", with null for a wildcard; null if it is not valid.
 create or replace function rdq._path_steps(path text) returns jsonb
 language sql immutable strict
 return (
@@ -17,13 +18,9 @@ return (
   having path collate "C" = concat('$', string_agg(s.part[1], '' order by s.place))
 );
 
-comment on function rdq._path_steps(text) is
-'Returns the keys of a path such as $.items[*]."card number", with null for a wildcard; null if it is not valid.';
-
+-- Tells whether a value is valid for the setting redact.
 create or replace function rdq._are_paths(value jsonb) returns boolean
 language sql immutable
 return case when jsonb_typeof(value) = 'array' then jsonb_array_length(value) <= 100 and not exists (
   select from jsonb_array_elements_text(value) p (path) where octet_length(p.path) > 240 or rdq._path_steps(p.path) is null
 ) end;
-
-comment on function rdq._are_paths(jsonb) is 'Tells whether a value is valid for the setting redact.';

@@ -4,6 +4,8 @@
 -- They depend on nothing but their arguments, so that pgTAP can test them with tables of values. None of them raises an
 -- error, because a failure must always be recorded.
 
+-- Decides the class of an error: the class that the worker gave, otherwise that of the first of the queue's
+-- error_rules whose glob matches the error type, otherwise AMBIGUOUS.
 create or replace function rdq._classify(explicit text, error_type text, rules jsonb) returns text
 language plpgsql immutable parallel safe
 as $$
@@ -20,10 +22,7 @@ begin
 end
 $$;
 
-comment on function rdq._classify(text, text, jsonb) is
-'Decides the class of an error: the class that the worker gave, otherwise that of the first of the queue''s
-error_rules whose glob matches the error type, otherwise AMBIGUOUS.';
-
+-- Decides the class of errors that came together: the strictest counts. Returns null if there are none.
 create or replace function rdq._classify_chains(chains jsonb, rules jsonb) returns text
 language plpgsql stable
 as $$
@@ -39,9 +38,9 @@ begin
 end
 $$;
 
-comment on function rdq._classify_chains(jsonb, jsonb) is
-'Decides the class of errors that came together: the strictest counts. Returns null if there are none.';
-
+-- Decides the class of an error and its causes, outermost first: by the first class or HTTP status among them, otherwise by
+-- the first of the error_rules that matches any of their types. Otherwise it is TRANSIENT if no connection was made, and else
+-- AMBIGUOUS.
 create or replace function rdq._classify_chain(chain jsonb, rules jsonb) returns text
 language plpgsql stable
 as $$
@@ -68,11 +67,8 @@ begin
 end
 $$;
 
-comment on function rdq._classify_chain(jsonb, jsonb) is
-'Decides the class of an error and its causes, outermost first: by the first class or HTTP status among them, otherwise by
-the first of the error_rules that matches any of their types. Otherwise it is TRANSIENT if no connection was made, and else
-AMBIGUOUS.';
-
+-- Returns the backoff after failure number attempt, before jitter: rung number attempt of the ladder, whose last
+-- rung repeats, or least(cap, base * factor^(attempt - 1)) if the queue has no ladder.
 create or replace function rdq._delay(
   attempt integer,
   backoff_base interval,
@@ -94,17 +90,13 @@ return case
   ))
 end;
 
-comment on function rdq._delay(integer, interval, double precision, interval, interval[]) is
-'Returns the backoff after failure number attempt, before jitter: rung number attempt of the ladder, whose last
-rung repeats, or least(cap, base * factor^(attempt - 1)) if the queue has no ladder.';
-
+-- Draws a delay at random between delay * (1 - jitter) and delay * (1 + jitter), separately for each row.
 create or replace function rdq._jittered(delay interval, jitter double precision) returns interval
 language sql volatile parallel safe
 return delay * (1 + jitter * (2 * random() - 1));
 
-comment on function rdq._jittered(interval, double precision) is
-'Draws a delay at random between delay * (1 - jitter) and delay * (1 + jitter), separately for each row.';
-
+-- Limits the delay that a worker asked for to between zero and one day, or backoff_cap if that is longer; null for
+-- null.
 create or replace function rdq._capped_retry_after(retry_after interval, backoff_cap interval) returns interval
 language sql immutable strict parallel safe
 -- Uses seconds, because adding a very long interval to a time raises an error. The limit is 24 hours, because a server
@@ -114,10 +106,7 @@ return make_interval(secs => greatest(0, least(
   greatest(86400, extract(epoch from backoff_cap))
 ))::double precision);
 
-comment on function rdq._capped_retry_after(interval, interval) is
-'Limits the delay that a worker asked for to between zero and one day, or backoff_cap if that is longer; null for
-null.';
-
+-- Reads the retry_after of a reported failure: a number of seconds, or an interval as text. Ignores anything else.
 create or replace function rdq._parse_retry_after(value jsonb) returns interval
 language plpgsql immutable
 as $$
@@ -135,17 +124,15 @@ exception when others then
 end
 $$;
 
-comment on function rdq._parse_retry_after(jsonb) is
-'Reads the retry_after of a reported failure: a number of seconds, or an interval as text. Ignores anything else.';
-
+-- Tells quickly whether _failure_waits() may find anything in a failure.
 create or replace function rdq._may_wait(failure jsonb) returns boolean
 language sql immutable
 return failure ? 'retry_after'
   or failure @? '$.chains[*][*].headers.keyvalue() ? (@.key like_regex "retry-after|rate-?limit" flag "i")'
   or failure @? '$.hints[*].headers.keyvalue() ? (@.key like_regex "retry-after|rate-?limit" flag "i")';
 
-comment on function rdq._may_wait(jsonb) is 'Tells quickly whether _failure_waits() may find anything in a failure.';
-
+-- Returns the waits of a failure, by its retry_after and by the headers of its answers and hints, and whether each is for the
+-- whole lane.
 create or replace function rdq._failure_waits(failure jsonb) returns table (asked interval, inferred interval, holds_lane boolean)
 language sql stable
 -- These statuses speak of the service, and not of one task (RFC 6585, section 4; RFC 9110, section 15.6.4).
@@ -162,16 +149,14 @@ as $$
   from jsonb_path_query(failure, '$.hints[*] ? (exists(@.headers))') h (hint), rdq._answer_waits(h.hint, rdq._now()) w
 $$;
 
-comment on function rdq._failure_waits(jsonb) is
-'Returns the waits of a failure, by its retry_after and by the headers of its answers and hints, and whether each is for the whole lane.';
-
+-- Returns the wait that counts, or null. An inferred one is at most backoff_cap, because its quota may not be the one that has
+-- refused.
 create or replace function rdq._capped_wait(asked interval, inferred interval, backoff_cap interval) returns interval
 language sql immutable parallel safe
 return greatest(rdq._capped_retry_after(asked, backoff_cap), case when inferred > backoff_cap then backoff_cap else inferred end);
 
-comment on function rdq._capped_wait(interval, interval, interval) is
-'Returns the wait that counts, or null. An inferred one is at most backoff_cap, because its quota may not be the one that has refused.';
-
+-- Returns how long to wait because a failure asks for it, or null if it does not. Jitter adds up to five minutes, but takes no wait
+-- past the deadline, and no inferred one past backoff_cap.
 create or replace function rdq._asked_to_wait(
   failure jsonb,
   backoff_cap interval,
@@ -194,31 +179,23 @@ begin
 end
 $$;
 
-comment on function rdq._asked_to_wait(jsonb, interval, double precision, interval) is
-'Returns how long to wait because a failure asks for it, or null if it does not. Jitter adds up to five minutes, but takes no wait
-past the deadline, and no inferred one past backoff_cap.';
-
+-- Returns how much of the budget is used up: every run counts, and every release beyond max_releases.
 create or replace function rdq._spent(runs bigint, releases bigint, max_releases integer) returns bigint
 language sql immutable parallel safe
 return runs + greatest(releases - max_releases, 0);
 
-comment on function rdq._spent(bigint, bigint, integer) is
-'Returns how much of the budget is used up: every run counts, and every release beyond max_releases.';
-
+-- Returns every reason for which a task can be dead. The check of rdq.dead has the same list.
 create or replace function rdq._dead_reasons() returns text[]
 language sql immutable parallel safe
 return '{EXHAUSTED,PERMANENT,AMBIGUOUS,DEADLINE,VANISHED,UNROUTABLE,CANCELLED,BEHIND,DEAD_LETTERED}'::text[];
 
-comment on function rdq._dead_reasons() is
-'Returns every reason for which a task can be dead. The check of rdq.dead has the same list.';
-
+-- Tells whether only a person may repeat the work after such a failure, even if the attempt was outside the budget.
 create or replace function rdq._forbids_repeat(error_class text, ambiguous_attempts integer) returns boolean
 language sql immutable parallel safe
 return error_class = 'AMBIGUOUS' and ambiguous_attempts = 1;
 
-comment on function rdq._forbids_repeat(text, integer) is
-'Tells whether only a person may repeat the work after such a failure, even if the attempt was outside the budget.';
-
+-- Decides whether a task is dead after an attempt, and why; null means that it is retried. The counts include that
+-- attempt.
 create or replace function rdq._verdict(
   outcome text,
   error_class text,
@@ -242,10 +219,8 @@ return case
   when next_at > give_up_at then 'DEADLINE'
 end;
 
-comment on function rdq._verdict(text, text, bigint, integer, bigint, integer, bigint, integer, timestamptz, timestamptz) is
-'Decides whether a task is dead after an attempt, and why; null means that it is retried. The counts include that
-attempt.';
-
+-- Foretells _verdict(): returns one row with what a task will have spent when it dies, and why, if all further attempts
+-- end as its last one did. The counts include that attempt.
 create or replace function rdq._attempt_limit(
   outcome text,
   error_class text,
@@ -271,7 +246,3 @@ as $$
   order by l.attempt_limit, l.reason = 'EXHAUSTED'
   limit 1
 $$;
-
-comment on function rdq._attempt_limit(text, text, bigint, integer, bigint, integer, bigint, integer, boolean) is
-'Foretells _verdict(): returns one row with what a task will have spent when it dies, and why, if all further attempts
-end as its last one did. The counts include that attempt.';

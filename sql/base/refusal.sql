@@ -6,20 +6,19 @@
 --
 -- An attempt stores what only its report shows: whether the status alone has made it PERMANENT. The rest is decided when it is read.
 
+-- Tells whether an HTTP status may point to a maintenance page.
 create or replace function rdq._is_redirect(status text) returns boolean
 language sql immutable
 -- Not 303, which says that the work was done.
 return status in ('301', '302', '307', '308');
 
-comment on function rdq._is_redirect(text) is 'Tells whether an HTTP status may point to a maintenance page.';
-
+-- Tells whether an HTTP status is a refusal that can open a circuit breaker. Null for those that _may_be_refusal() decides.
 create or replace function rdq._refuses(status text) returns boolean
 language sql immutable
 return case when status in ('400', '405') or rdq._is_redirect(status) then null else (status in ('401', '403', '404')) is true end;
 
-comment on function rdq._refuses(text) is
-'Tells whether an HTTP status is a refusal that can open a circuit breaker. Null for those that _may_be_refusal() decides.';
-
+-- Tells whether the PERMANENT failures[number], as a worker reports it, has that class only because of a refusal; null as in
+-- _refuses().
 create or replace function rdq._refusal_in(failures jsonb[], number bigint) returns boolean
 language plpgsql stable
 as $$
@@ -50,23 +49,17 @@ begin
 end
 $$;
 
-comment on function rdq._refusal_in(jsonb[], bigint) is
-'Tells whether the PERMANENT failures[number], as a worker reports it, has that class only because of a refusal; null as in _refuses().';
-
+-- Tells whether an attempt has failed for good because of a 401, 403 or 404. It is false for a failure that was imported.
 create or replace function rdq._is_refusal(attempt rdq.attempt) returns boolean
 language sql immutable parallel safe
 return attempt.is_refusal is true;
 
-comment on function rdq._is_refusal(rdq.attempt) is
-'Tells whether an attempt has failed for good because of a 401, 403 or 404. It is false for a failure that was imported.';
-
+-- Returns the HTTP status of a refusal. It is some other text if the handler has given a detail of its own.
 create or replace function rdq._status_of(attempt rdq.attempt) returns text
 language sql immutable
 return coalesce(attempt.detail ->> 'status', substr(attempt.error_type, length('http.') + 1));
 
-comment on function rdq._status_of(rdq.attempt) is
-'Returns the HTTP status of a refusal. It is some other text if the handler has given a detail of its own.';
-
+-- Tells whether an attempt has failed of a refusal.
 create or replace function rdq._may_be_refusal(attempt rdq.attempt, settings rdq.queue) returns boolean
 language plpgsql stable
 as $$
@@ -86,8 +79,7 @@ begin
 end
 $$;
 
-comment on function rdq._may_be_refusal(rdq.attempt, rdq.queue) is 'Tells whether an attempt has failed of a refusal.';
-
+-- Tells whether the first failure of a task was an error that may pass, and not the answer of this attempt.
 create or replace function rdq._failed_otherwise_first(attempt rdq.attempt) returns boolean
 language plpgsql stable
 -- Runs with the settings of its callers. Reads attempt_pkey.
@@ -102,6 +94,3 @@ begin
   ) is true;
 end
 $$;
-
-comment on function rdq._failed_otherwise_first(rdq.attempt) is
-'Tells whether the first failure of a task was an error that may pass, and not the answer of this attempt.';

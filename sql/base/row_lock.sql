@@ -3,6 +3,7 @@
 -- A row's xmax names the last transaction that locked it, or a multixact if there were several. SQL cannot see which of the two it
 -- is, so both are tried. If the two counters happen to be close, a free row may seem locked. No guarantee may rest on the answer.
 
+-- Tells whether a row of a table, with this xmax, is locked by an open transaction that began to write before the caller's.
 create or replace function rdq._is_locked_by_earlier(locker xid, relation regclass) returns boolean
 language plpgsql strict
 as $$
@@ -24,9 +25,7 @@ begin
 end
 $$;
 
-comment on function rdq._is_locked_by_earlier(xid, regclass) is
-'Tells whether a row of a table, with this xmax, is locked by an open transaction that began to write before the caller''s.';
-
+-- Tells whether a transaction has a lower number than the caller's, and has not ended.
 create or replace function rdq._is_open_and_earlier(number xid) returns boolean
 language plpgsql
 as $$
@@ -40,5 +39,3 @@ begin
   return pg_xact_status((oldest::text::bigint + age(oldest::xid) - age(number))::text::xid8) = 'in progress';
 end
 $$;
-
-comment on function rdq._is_open_and_earlier(xid) is 'Tells whether a transaction has a lower number than the caller''s, and has not ended.';

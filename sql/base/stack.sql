@@ -16,19 +16,18 @@
 --
 -- Any role can take advisory locks, but with these it can only cause copies and delay collections.
 
+-- Tells whether the column stack of an attempt has the form of a key.
 create or replace function rdq._is_stack_key(stack text) returns boolean
 language sql immutable parallel safe
 -- Inlined, and the same as the condition of the index attempt_by_stack.
 return octet_length(stack) = 23;
 
-comment on function rdq._is_stack_key(text) is 'Tells whether the column stack of an attempt has the form of a key.';
-
+-- Tells whether the column stack of an attempt has the form of the key of a template.
 create or replace function rdq._is_template_key(stack text) returns boolean
 language sql immutable parallel safe
 return rdq._is_stack_key(stack) and starts_with(stack collate "C", '#*');
 
-comment on function rdq._is_template_key(text) is 'Tells whether the column stack of an attempt has the form of the key of a template.';
-
+-- Returns the stack or template that a key names, if any.
 create or replace function rdq._shared_stack(queue text, key text) returns setof text
 language sql stable parallel safe
 -- Inlined.
@@ -39,14 +38,12 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._shared_stack(text, text) is 'Returns the stack or template that a key names, if any.';
-
+-- Returns the stack of an attempt, from two of its columns and its _shared_stack().
 create or replace function rdq._restored(stack text, content text, message text) returns text
 language sql immutable parallel safe
 return coalesce(case when rdq._is_template_key(stack) then rdq._filled(content, message) end, content collate "C", stack);
 
-comment on function rdq._restored(text, text, text) is 'Returns the stack of an attempt, from two of its columns and its _shared_stack().';
-
+-- Returns the stack of a stored attempt.
 create or replace function rdq._stack(attempt rdq.attempt) returns text
 language plpgsql stable parallel safe
 set enable_seqscan = off
@@ -63,8 +60,7 @@ begin
 end
 $$;
 
-comment on function rdq._stack(rdq.attempt) is 'Returns the stack of a stored attempt.';
-
+-- Returns the key of a stack's template, or of the stack if it has none, or null if an attempt holds the stack itself.
 create or replace function rdq._stack_key(queue text, stack text, template text) returns text
 language sql stable
 -- A key and its index entry take as much room as a short stack. One that looks like a key gets a key too.
@@ -72,9 +68,7 @@ return case when octet_length(stack) > 100 or rdq._is_stack_key(stack) then left
   case when template is null then '#' else '#*' end || encode(sha256(convert_to(queue || E'\n' || coalesce(template, stack), 'UTF8')), 'base64'), 23
 ) end;
 
-comment on function rdq._stack_key(text, text, text) is
-'Returns the key of a stack''s template, or of the stack if it has none, or null if an attempt holds the stack itself.';
-
+-- Does what _store_stack() does without reading, for a serializable submit. A tick deletes the copy if it is not needed.
 create or replace function rdq._copy_stack(queue text, stack text, message text) returns text
 language plpgsql
 as $$
@@ -90,9 +84,8 @@ begin
 end
 $$;
 
-comment on function rdq._copy_stack(text, text, text) is
-'Does what _store_stack() does without reading, for a serializable submit. A tick deletes the copy if it is not needed.';
-
+-- Returns what an attempt holds for a stack. The caller inserts that attempt, with this message or one that _resolve_stacks() lets
+-- share it, in the same transaction.
 create or replace function rdq._store_stack(queue text, stack text, message text) returns text
 language plpgsql
 set enable_seqscan = off
@@ -116,17 +109,14 @@ begin
 end
 $$;
 
-comment on function rdq._store_stack(text, text, text) is
-'Returns what an attempt holds for a stack. The caller inserts that attempt, with this message or one that _resolve_stacks() lets
-share it, in the same transaction.';
-
+-- Returns the advisory lock that guards the stack with this key.
 create or replace function rdq._stack_lock(key text) returns bigint
 language sql immutable
 -- The first bytes spell "rdqstak". So few locks fit into the lock table, however many stacks a transaction has.
 return x'7264717374616b00'::bigint + (hashtext(key collate "C") & 31);
 
-comment on function rdq._stack_lock(text) is 'Returns the advisory lock that guards the stack with this key.';
-
+-- Deletes those of the stacks that no attempt has, and the surplus copies of the others, or leaves them to a tick. Whoever
+-- deletes attempts calls it.
 create or replace function rdq._collect_stacks(keys text[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -170,10 +160,7 @@ begin
 end
 $$;
 
-comment on function rdq._collect_stacks(text[]) is
-'Deletes those of the stacks that no attempt has, and the surplus copies of the others, or leaves them to a tick. Whoever
-deletes attempts calls it.';
-
+-- Collects the stacks that have been left to a tick, oldest first.
 create or replace function rdq._collect_loose_stacks(max_stacks integer) returns void
 language plpgsql
 set enable_seqscan = off
@@ -196,5 +183,3 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._collect_loose_stacks(integer) is 'Collects the stacks that have been left to a tick, oldest first.';

@@ -3,6 +3,7 @@
 -- A text that is too long is cut between two characters, and says so. The limits are in the section "Limits" of
 -- docs/reference/tasks.md.
 
+-- Shortens a text to max_bytes bytes, which include a notice at the end.
 create or replace function rdq._cut(content text, max_bytes integer) returns text
 language plpgsql immutable
 as $$
@@ -20,41 +21,34 @@ begin
 end
 $$;
 
-comment on function rdq._cut(text, integer) is 'Shortens a text to max_bytes bytes, which include a notice at the end.';
-
+-- Returns a text of at most max_bytes bytes. A longer one is cut between two characters, and says so.
 create or replace function rdq._clip(content text, max_bytes integer) returns text
 language sql immutable
 -- Inlined, because a call would take longer than the check of a short text.
 return case when octet_length(content) > max_bytes then rdq._cut(content, max_bytes) else content end;
 
-comment on function rdq._clip(text, integer) is
-'Returns a text of at most max_bytes bytes. A longer one is cut between two characters, and says so.';
-
+-- Returns the type of an error, cut at 255 bytes.
 create or replace function rdq._clip_type(error_type text) returns text
 language sql immutable
 return rdq._clip(error_type, 255);
 
-comment on function rdq._clip_type(text) is 'Returns the type of an error, cut at 255 bytes.';
-
+-- Returns the message of an error, or somebody's reason, cut at 4 KiB.
 create or replace function rdq._clip_message(message text) returns text
 language sql immutable
 return rdq._clip(message, 4096);
 
-comment on function rdq._clip_message(text) is 'Returns the message of an error, or somebody''s reason, cut at 4 KiB.';
-
+-- Returns the stack of an error, cut at 64 KiB.
 create or replace function rdq._clip_stack(stack text) returns text
 language sql immutable
 return rdq._clip(stack, 65536);
 
-comment on function rdq._clip_stack(text) is 'Returns the stack of an error, cut at 64 KiB.';
-
+-- Tells whether a detail has a value inside more than 64 arrays or objects.
 create or replace function rdq._is_too_deep(detail jsonb) returns boolean
 language sql immutable
 -- Programs that read JSON recurse, and many give up after some hundred levels. This looks no deeper than the limit.
 return jsonb_path_exists(detail, 'strict $.**{65}');
 
-comment on function rdq._is_too_deep(jsonb) is 'Tells whether a detail has a value inside more than 64 arrays or objects.';
-
+-- Does the work of _clip_detail() for a detail that may be too long or too deep.
 create or replace function rdq._cut_detail(detail jsonb) returns jsonb
 language plpgsql stable strict
 as $$
@@ -68,18 +62,16 @@ begin
 end
 $$;
 
-comment on function rdq._cut_detail(jsonb) is 'Does the work of _clip_detail() for a detail that may be too long or too deep.';
-
+-- Returns the detail of a failure. If it is longer than 16 KiB or nested more than 64 deep, only the beginning of its
+-- text is kept, and the name of its cause.
 create or replace function rdq._clip_detail(detail jsonb) returns jsonb
 language sql stable
 -- The text is at most six times as long as the stored value, because a control character takes six bytes. So most
 -- details need not be converted into text.
 return case when pg_column_size(detail) <= 2700 and not rdq._is_too_deep(detail) then detail else rdq._cut_detail(detail) end;
 
-comment on function rdq._clip_detail(jsonb) is
-'Returns the detail of a failure. If it is longer than 16 KiB or nested more than 64 deep, only the beginning of its
-text is kept, and the name of its cause.';
-
+-- Returns the detail to store for a failure that names its cause. There the name lives as long as the attempt, and everything
+-- that shows or exports attempts has it. An empty name is none.
 create or replace function rdq._with_cause(detail jsonb, cause text) returns jsonb
 language plpgsql stable
 as $$
@@ -95,10 +87,8 @@ begin
 end
 $$;
 
-comment on function rdq._with_cause(jsonb, text) is
-'Returns the detail to store for a failure that names its cause. There the name lives as long as the attempt, and everything
-that shows or exports attempts has it. An empty name is none.';
-
+-- Shortens the texts of a very large failure before it is processed. Otherwise a failure of 64 MB would need a
+-- gigabyte of memory, because later steps copy it several times.
 create or replace function rdq._clip_failure(failure jsonb) returns jsonb
 language plpgsql stable strict
 as $$
@@ -126,7 +116,3 @@ begin
   );
 end
 $$;
-
-comment on function rdq._clip_failure(jsonb) is
-'Shortens the texts of a very large failure before it is processed. Otherwise a failure of 64 MB would need a
-gigabyte of memory, because later steps copy it several times.';

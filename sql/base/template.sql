@@ -1,12 +1,13 @@
 -- Templates: a stack with a mark where the message of its failure stood. Stacks that differ only in their messages have the same one.
 
+-- Returns the character that stands for the message in a template.
 create or replace function rdq._message_mark() returns text
 language sql immutable parallel safe
 -- A dump has it as it is, so it must not be Ctrl-Z, which ends a file on Windows.
 return E'\x10';
 
-comment on function rdq._message_mark() is 'Returns the character that stands for the message in a template.';
-
+-- Returns the _template() between a space and a line break. That is enough to compare templates, and counts no characters,
+-- which is slow.
 create or replace function rdq._padded_template(stack text, message text) returns text
 language plpgsql immutable strict parallel safe
 as $$
@@ -25,17 +26,12 @@ begin
 end
 $$;
 
-comment on function rdq._padded_template(text, text) is
-'Returns the _template() between a space and a line break. That is enough to compare templates, and counts no characters, which is slow.';
-
+-- Returns a long stack with a mark in place of its message, or null if it is to be stored whole.
 create or replace function rdq._template(stack text, message text) returns text
 language sql immutable parallel safe
 return left(substr(rdq._padded_template(stack, message), 2), -1);
 
-comment on function rdq._template(text, text) is 'Returns a long stack with a mark in place of its message, or null if it is to be stored whole.';
-
+-- Returns the stack that _template() was given.
 create or replace function rdq._filled(template text, message text) returns text
 language sql immutable parallel safe
 return replace(template collate "C", rdq._message_mark(), message);
-
-comment on function rdq._filled(text, text) is 'Returns the stack that _template() was given.';

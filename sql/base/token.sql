@@ -132,6 +132,7 @@ waits for no other request, and works in a read-only transaction and on a standb
 Errors: RD007; and 28000, in the same words if the token is unknown, wrong, revoked or expired, if the user of the session may
 not set its role, or if that role has gained the rights of the schema''s owner since the token was created.';
 
+-- Returns the name of a token's role, or null if this session may not use the token now.
 create or replace function rdq._role_of_token(token rdq.token) returns text
 language plpgsql
 as $$
@@ -150,21 +151,17 @@ begin
 end
 $$;
 
-comment on function rdq._role_of_token(rdq.token) is
-'Returns the name of a token''s role, or null if this session may not use the token now.';
-
+-- Tells whether a role is the owner, a member of it, or a superuser.
 create or replace function rdq._reaches_owner(role regrole) returns boolean
 language sql stable
 return pg_has_role(role::oid, current_user, 'member');
 
-comment on function rdq._reaches_owner(regrole) is 'Tells whether a role is the owner, a member of it, or a superuser.';
-
+-- Tells whether it is time to write the last use of a token again.
 create or replace function rdq._is_old_use(last_used_at timestamptz) returns boolean
 language sql stable
 return last_used_at is null or last_used_at < statement_timestamp() - interval '1 minute';
 
-comment on function rdq._is_old_use(timestamptz) is 'Tells whether it is time to write the last use of a token again.';
-
+-- Writes the last use of a token, unless that would wait or fail.
 create or replace function rdq._note_use(token_id text) returns void
 language plpgsql
 set lock_timeout = '1ms'
@@ -183,15 +180,13 @@ exception when lock_not_available or serialization_failure then
 end
 $$;
 
-comment on function rdq._note_use(text) is 'Writes the last use of a token, unless that would wait or fail.';
-
+-- Returns what the audit keeps of a token: neither secret nor hash.
 create or replace function rdq._audited_token(token rdq.token) returns jsonb
 language sql stable
 return to_jsonb(token) - '{secret_hash,role_name,as_owner}'::text[]
   || jsonb_build_object('last_used_at', (select u.last_used_at from rdq.token_use u where u.id = token.id));
 
-comment on function rdq._audited_token(rdq.token) is 'Returns what the audit keeps of a token: neither secret nor hash.';
-
+-- Deletes the tokens of roles that have been dropped, and the last uses of tokens that are gone. Skips what is locked.
 create or replace function rdq._forget_lost_tokens() returns void
 language plpgsql
 as $$
@@ -210,6 +205,3 @@ begin
   );
 end
 $$;
-
-comment on function rdq._forget_lost_tokens() is
-'Deletes the tokens of roles that have been dropped, and the last uses of tokens that are gone. Skips what is locked.';

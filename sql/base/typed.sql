@@ -5,6 +5,7 @@
 -- extras/rdq_admin/operations/parsing/times.py has the same rules for durations, and tests/admin/operations/test_durations.py
 -- holds both to one table.
 
+-- Returns an object in which _typed() has read each member but the nulls. Refuses (RD002) a key that kinds does not name.
 create or replace function rdq._read_object(name text, given jsonb, kinds jsonb) returns jsonb
 language plpgsql stable
 as $$
@@ -18,9 +19,7 @@ begin
 end
 $$;
 
-comment on function rdq._read_object(text, jsonb, jsonb) is
-'Returns an object in which _typed() has read each member but the nulls. Refuses (RD002) a key that kinds does not name.';
-
+-- Refuses (RD002) anything but an object with known keys.
 create or replace function rdq._check_keys(name text, given jsonb, known text[]) returns void
 language plpgsql immutable
 as $$
@@ -35,8 +34,9 @@ begin
 end
 $$;
 
-comment on function rdq._check_keys(text, jsonb, text[]) is 'Refuses (RD002) anything but an object with known keys.';
-
+-- Returns a JSON value in a form that a cast cannot misread; a duration in seconds. Refuses (RD002) a value of another kind.
+-- A kind is a type of JSON, a choice of words with bars between them, or one of those in the body. A key is a text, or
+-- several values that together make one. A time needs its offset from UTC; a "date or time" may be in the session's zone.
 create or replace function rdq._typed(name text, kind text, value jsonb) returns jsonb
 language plpgsql stable strict
 set extra_float_digits = 1
@@ -85,11 +85,7 @@ exception when data_exception then
 end
 $$;
 
-comment on function rdq._typed(text, text, jsonb) is
-'Returns a JSON value in a form that a cast cannot misread; a duration in seconds. Refuses (RD002) a value of another kind.
-A kind is a type of JSON, a choice of words with bars between them, or one of those in the body. A key is a text, or
-several values that together make one. A time needs its offset from UTC; a "date or time" may be in the session''s zone.';
-
+-- Reads a time from JSON: ISO 8601, with its offset from UTC. Refuses (RD002) anything else; null for null.
 create or replace function rdq._zoned_time(argument text, value text) returns timestamptz
 language plpgsql stable strict
 as $$
@@ -108,9 +104,8 @@ exception when data_exception then
 end
 $$;
 
-comment on function rdq._zoned_time(text, text) is
-'Reads a time from JSON: ISO 8601, with its offset from UTC. Refuses (RD002) anything else; null for null.';
-
+-- Reads a duration: 90, 90s, 1h30m, 1.5 hours, 01:30:00 or PT90M. Raises invalid_datetime_format with the cause as its
+-- message.
 create or replace function rdq._duration(typed text) returns interval
 language plpgsql immutable strict
 as $$
@@ -156,28 +151,20 @@ begin
 end
 $$;
 
-comment on function rdq._duration(text) is
-'Reads a duration: 90, 90s, 1h30m, 1.5 hours, 01:30:00 or PT90M. Raises invalid_datetime_format with the cause as its
-message.';
-
+-- Returns the digits of an id or a fingerprint in lower case, without the spaces, hyphens, braces, quotes and ellipses that
+-- come with a paste; null if there is anything else.
 create or replace function rdq._pasted(typed text) returns text
 language sql immutable
 return substring(
   regexp_replace(lower(left(typed, 100) collate "C"), E'urn:uuid:|[.]{3}|[-{}"''`\\s\\u00a0\\u200b\\u2018-\\u201e\\u2026]', '', 'g') from '^[0-9a-f]{1,32}$'
 );
 
-comment on function rdq._pasted(text) is
-'Returns the digits of an id or a fingerprint in lower case, without the spaces, hyphens, braces, quotes and ellipses that
-come with a paste; null if there is anything else.';
-
+-- Returns a fingerprint as it is stored, and any other text unchanged.
 create or replace function rdq._pasted_fingerprint(typed text) returns text
 language sql immutable
 return coalesce(rdq._pasted(typed), typed);
 
-comment on function rdq._pasted_fingerprint(text) is 'Returns a fingerprint as it is stored, and any other text unchanged.';
-
+-- Does the work of _pasted_fingerprint() for each element.
 create or replace function rdq._pasted_fingerprints(typed text[]) returns text[]
 language sql immutable strict
 return array(select rdq._pasted_fingerprint(t.typed) from unnest(typed) t (typed));
-
-comment on function rdq._pasted_fingerprints(text[]) is 'Does the work of _pasted_fingerprint() for each element.';

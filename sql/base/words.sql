@@ -1,14 +1,13 @@
 -- Words: numbers, lengths of time and foreign texts as they stand in a sentence for people.
 
+-- Returns a number with its noun. Above most it says "more than", because nothing beyond that was counted.
 create or replace function rdq._with_noun(count bigint, one text, many text, most bigint default 1000) returns text
 language sql immutable
 as $$
   select case when count > most then 'more than ' || most else count::text end || ' ' || case count when 1 then one else many end
 $$;
 
-comment on function rdq._with_noun(bigint, text, text, bigint) is
-'Returns a number with its noun. Above most it says "more than", because nothing beyond that was counted.';
-
+-- Returns a length of time in words, in its largest unit: 90 seconds, 7 minutes.
 create or replace function rdq._in_words(span interval) returns text
 language sql immutable strict
 as $$
@@ -21,26 +20,19 @@ as $$
   from (select greatest(floor(extract(epoch from span)), 0)::bigint as seconds) s
 $$;
 
-comment on function rdq._in_words(interval) is
-'Returns a length of time in words, in its largest unit: 90 seconds, 7 minutes.';
-
+-- Puts a text on one line of at most 200 characters, so that it fits into a sentence.
 create or replace function rdq._one_line(text text) returns text
 language sql immutable strict
 as $$
   select left(regexp_replace(text, '[[:cntrl:][:space:]]+', ' ', 'g'), 200)
 $$;
 
-comment on function rdq._one_line(text) is
-'Puts a text on one line of at most 200 characters, so that it fits into a sentence.';
-
+-- Chooses the singular or the plural of each "{is|are}" in a text.
 create or replace function rdq._inflected(words text, count bigint) returns text
 language sql immutable
 return regexp_replace(words collate "C", '[{]([^|]*)[|]([^}]*)[}]', case count when 1 then E'\\1' else E'\\2' end, 'g');
 
-comment on function rdq._inflected(text, bigint) is 'Chooses the singular or the plural of each "{is|are}" in a text.';
-
+-- Returns a time as sentences have it.
 create or replace function rdq._utc_minute(moment timestamptz) returns text
 language sql stable
 return to_char(moment at time zone 'UTC', 'YYYY-MM-DD HH24:MI "UTC"');
-
-comment on function rdq._utc_minute(timestamptz) is 'Returns a time as sentences have it.';

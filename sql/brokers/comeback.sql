@@ -29,6 +29,7 @@ where false;
 
 comment on view rdq._arrival is 'The type of a letter that is being taken in. trip_of and attempt_no name the trip that it belongs to.';
 
+-- Applies the letters that belong to a trip, and returns all letters. Those that belong to none have no outcome.
 create or replace function rdq._join_comebacks(source rdq.source, letters rdq._arrival[]) returns rdq._arrival[]
 language plpgsql
 -- Runs with the settings of take_in().
@@ -66,9 +67,7 @@ begin
 end
 $$;
 
-comment on function rdq._join_comebacks(rdq.source, rdq._arrival[]) is
-'Applies the letters that belong to a trip, and returns all letters. Those that belong to none have no outcome.';
-
+-- Returns the letters that belong to a trip, each with that trip. Of those with the same trip, all but the first are known.
 create or replace function rdq._match_trips(queue text, letters rdq._arrival[]) returns rdq._arrival[]
 language plpgsql stable
 set enable_seqscan = off
@@ -141,16 +140,12 @@ begin
 end
 $$;
 
-comment on function rdq._match_trips(text, rdq._arrival[]) is
-'Returns the letters that belong to a trip, each with that trip. Of those with the same trip, all but the first are known.';
-
+-- Returns by how much a broker's clock may be behind. A letter that failed longer before a trip began is not its comeback.
 create or replace function rdq._skew() returns interval
 language sql immutable
 return interval '1 minute';
 
-comment on function rdq._skew() is
-'Returns by how much a broker''s clock may be behind. A letter that failed longer before a trip began is not its comeback.';
-
+-- Tells whether a letter with the marker of a trip is that message under another key, or its JSON written anew.
 create or replace function rdq._adds_nothing(arrival rdq._arrival, trip rdq.trip) returns boolean
 language plpgsql stable
 as $$
@@ -166,9 +161,7 @@ begin
 end
 $$;
 
-comment on function rdq._adds_nothing(rdq._arrival, rdq.trip) is
-'Tells whether a letter with the marker of a trip is that message under another key, or its JSON written anew.';
-
+-- Returns a letter with its trip, and what has become of it.
 create or replace function rdq._with_trip(letter rdq._arrival, task_id uuid, attempt_no integer, outcome text, status text default null)
 returns rdq._arrival
 language plpgsql immutable
@@ -182,8 +175,7 @@ begin
 end
 $$;
 
-comment on function rdq._with_trip(rdq._arrival, uuid, integer, text, text) is 'Returns a letter with its trip, and what has become of it.';
-
+-- Fails the attempts of those letters whose trips are still open, whether sent or not, and returns these letters.
 create or replace function rdq._fail_trips(letters rdq._arrival[]) returns rdq._arrival[]
 language plpgsql
 set enable_nestloop = off
@@ -226,9 +218,8 @@ begin
 end
 $$;
 
-comment on function rdq._fail_trips(rdq._arrival[]) is
-'Fails the attempts of those letters whose trips are still open, whether sent or not, and returns these letters.';
-
+-- Gives a class to an extra attempt that the broker has ended, and no consumer. So it counts as an outage, and uses up no try
+-- of its letter.
 create or replace function rdq._failure_of_trip(failure jsonb, ending rdq._ending) returns jsonb
 language plpgsql stable
 as $$
@@ -245,9 +236,7 @@ begin
 end
 $$;
 
-comment on function rdq._failure_of_trip(jsonb, rdq._ending) is
-'Gives a class to an extra attempt that the broker has ended, and no consumer. So it counts as an outage, and uses up no try of its letter.';
-
+-- Notes a late failure on the attempts of these letters, which have ended, and returns the letters that it has noted.
 create or replace function rdq._note_comebacks(source rdq.source, letters rdq._arrival[]) returns rdq._arrival[]
 language plpgsql
 -- Runs with the settings of take_in().
@@ -292,6 +281,3 @@ begin
   return noted;
 end
 $$;
-
-comment on function rdq._note_comebacks(rdq.source, rdq._arrival[]) is
-'Notes a late failure on the attempts of these letters, which have ended, and returns the letters that it has noted.';

@@ -4,6 +4,8 @@
 -- attempt fails, and the letter is buried as a task of its own, with the header copy_of. Only the first task is retried, so
 -- the message has one budget.
 
+-- Returns those of the unmatched letters that have the marker or locator of an open trip, or its key and payload, each with
+-- that trip. One with the marker or offset of a presumed success is late.
 create or replace function rdq._match_doubts(queue text, letters rdq._arrival[], matched rdq._arrival[]) returns rdq._arrival[]
 language plpgsql stable
 set enable_seqscan = off
@@ -72,16 +74,12 @@ begin
 end
 $$;
 
-comment on function rdq._match_doubts(text, rdq._arrival[], rdq._arrival[]) is
-'Returns those of the unmatched letters that have the marker or locator of an open trip, or its key and payload, each with that trip.
-One with the marker or offset of a presumed success is late.';
-
+-- Returns the start of a payload without spaces and backslashes, which JSON adds when it quotes it.
 create or replace function rdq._excerpt(payload bytea, bytes integer) returns text
 language sql immutable
 return translate(encode(substr(payload, 1, bytes), 'escape'), E'\\ ', '');
 
-comment on function rdq._excerpt(bytea, integer) is 'Returns the start of a payload without spaces and backslashes, which JSON adds when it quotes it.';
-
+-- Returns the excerpts of the last hundred messages that are back at the broker.
 create or replace function rdq._sent_excerpts(queue text) returns text[]
 language plpgsql stable
 set enable_seqscan = off
@@ -102,8 +100,8 @@ begin
 end
 $$;
 
-comment on function rdq._sent_excerpts(text) is 'Returns the excerpts of the last hundred messages that are back at the broker.';
-
+-- Tells whether an unmatched letter quotes a message that is out, or repeats a recent presumed success. That is too weak to
+-- fail an attempt. But if it were retried unasked, one message could get a new budget at each round, for ever.
 create or replace function rdq._may_loop(source rdq.source, arrival rdq._arrival, excerpts text[]) returns boolean
 language plpgsql stable
 set enable_seqscan = off
@@ -128,7 +126,3 @@ begin
   ) is not null;
 end
 $$;
-
-comment on function rdq._may_loop(rdq.source, rdq._arrival, text[]) is
-'Tells whether an unmatched letter quotes a message that is out, or repeats a recent presumed success. That is too weak to
-fail an attempt. But if it were retried unasked, one message could get a new budget at each round, for ever.';

@@ -134,6 +134,7 @@ $$;
 comment on function rdq.settle_read(text, text, timestamptz, integer) is
 'Does what `rdq.settle` does, for read messages: those that `rdq.sighted` found read before `read_before`. Errors: RD001, RD002, RD007.';
 
+-- Takes the leases of those of the tasks that are back at their broker.
 create or replace function rdq._take_sent(task_ids uuid[]) returns rdq.lease[]
 language plpgsql
 set enable_seqscan = off
@@ -150,8 +151,7 @@ begin
 end
 $$;
 
-comment on function rdq._take_sent(uuid[]) is 'Takes the leases of those of the tasks that are back at their broker.';
-
+-- Fails trips for which no letter has come. With a dead_reason, their tasks are not retried. The caller has taken the leases.
 create or replace function rdq._fail_sent(leases rdq.lease[], error_type text, message text, dead_reason text default null) returns void
 language plpgsql
 as $$
@@ -164,6 +164,3 @@ begin
   cross join lateral (select rdq._end_of(leases[p.place], 'FAILED', clock_timestamp(), p.place) offset 0) e (ending);
 end
 $$;
-
-comment on function rdq._fail_sent(rdq.lease[], text, text, text) is
-'Fails trips for which no letter has come. With a dead_reason, their tasks are not retried. The caller has taken the leases.';

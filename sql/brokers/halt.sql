@@ -54,6 +54,8 @@ each claim, so that a consumer that is not fixed gets no more of them. It spends
 
 Errors: RD001, RD007.';
 
+-- Counts the letters that match no trip, but may belong to one, and failed at a destination while a message was back there.
+-- One without a destination may have failed at any.
 create or replace function rdq._count_strangers(source rdq.source, letters rdq._arrival[]) returns void
 language plpgsql
 -- Runs with the settings of take_in().
@@ -86,10 +88,7 @@ begin
 end
 $$;
 
-comment on function rdq._count_strangers(rdq.source, rdq._arrival[]) is
-'Counts the letters that match no trip, but may belong to one, and failed at a destination while a message was back there.
-One without a destination may have failed at any.';
-
+-- Says why the silence about the messages of a redrive proves nothing, or returns null.
 create or replace function rdq._doubt_of(run rdq.run) returns text
 language plpgsql stable
 set enable_seqscan = off
@@ -124,8 +123,7 @@ begin
 end
 $$;
 
-comment on function rdq._doubt_of(rdq.run) is 'Says why the silence about the messages of a redrive proves nothing, or returns null.';
-
+-- Fails the open trips of a redrive that is resumed while in doubt, so that they are sent again.
 create or replace function rdq._fail_doubted(run rdq.run) returns void
 language plpgsql
 as $$
@@ -139,8 +137,7 @@ begin
 end
 $$;
 
-comment on function rdq._fail_doubted(rdq.run) is 'Fails the open trips of a redrive that is resumed while in doubt, so that they are sent again.';
-
+-- Ends the open trips of those redrives in doubt that nobody can resume.
 create or replace function rdq._bury_doubted(queue text, redrive_ids uuid[]) returns void
 language plpgsql
 -- Runs with the settings of _settle().
@@ -155,5 +152,3 @@ begin
   )), 'Unaccounted', 'the source filled with unmatched letters while the message was out', 'AMBIGUOUS');
 end
 $$;
-
-comment on function rdq._bury_doubted(text, uuid[]) is 'Ends the open trips of those redrives in doubt that nobody can resume.';

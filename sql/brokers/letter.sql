@@ -80,6 +80,7 @@ a presumed success, which its redrive then counts as a death.
 
 Errors: RD002, RD003, RD004, RD007, 55P03.';
 
+-- Makes a presumed success a dead letter again. Returns false for any other task.
 create or replace function rdq._retract(task_id uuid) returns boolean
 language plpgsql
 as $$
@@ -107,5 +108,3 @@ begin
   return true;
 end
 $$;
-
-comment on function rdq._retract(uuid) is 'Makes a presumed success a dead letter again. Returns false for any other task.';

@@ -3,6 +3,7 @@
 -- A redrive chooses by the time of death, and a claim by the due time. Among equal times the id decides, which for a letter
 -- is a hash. So letters get times that differ by a microsecond: created_at and dead_at in take_in(), and due_at here.
 
+-- Moves a time of death behind those of the letters that came earlier and died within the same second.
 create or replace function rdq._after_equals(queue text, dead_at timestamptz) returns timestamptz
 language plpgsql stable
 -- Runs with the settings of _store_letters().
@@ -20,9 +21,7 @@ begin
 end
 $$;
 
-comment on function rdq._after_equals(text, timestamptz) is
-'Moves a time of death behind those of the letters that came earlier and died within the same second.';
-
+-- Makes redriven letters that are due together due in the order in which they came.
 create or replace function rdq._in_source_order(tickets rdq._ticket[]) returns rdq._ticket[]
 language plpgsql stable
 -- Runs with the settings of _redrive().
@@ -41,5 +40,3 @@ begin
   );
 end
 $$;
-
-comment on function rdq._in_source_order(rdq._ticket[]) is 'Makes redriven letters that are due together due in the order in which they came.';

@@ -4,6 +4,8 @@
 -- in rdq.retraction, which is counted at once if the run is free, and otherwise at the intake's next sign of life. The dead letter
 -- that has the message now becomes one of that redrive, so that a resume sends it again.
 
+-- Tells the runs that counted an attempt as a success that it was none, and which dead letter has the message. The caller has
+-- locked the attempt.
 create or replace function rdq._note_retraction(was rdq.attempt, dead_id uuid, dead_life integer) returns void
 language plpgsql
 set enable_seqscan = off
@@ -23,9 +25,7 @@ begin
 end
 $$;
 
-comment on function rdq._note_retraction(rdq.attempt, uuid, integer) is
-'Tells the runs that counted an attempt as a success that it was none, and which dead letter has the message. The caller has locked the attempt.';
-
+-- Moves the retracted successes of a source to the deaths of their runs, which the next step judges. It waits for no lock.
 create or replace function rdq._count_retractions(queue text) returns void
 language plpgsql
 set enable_seqscan = off
@@ -64,6 +64,3 @@ begin
   end loop;
 end
 $$;
-
-comment on function rdq._count_retractions(text) is
-'Moves the retracted successes of a source to the deaths of their runs, which the next step judges. It waits for no lock.';

@@ -110,12 +110,12 @@ an intake was seen in the last 30 seconds. `sent` counts the tasks in flight tha
 window, and `oldest_sent_age` says for how long the first of them has been. `unheard` names the destinations whose
 consumers show no life.';
 
+-- Returns an interval without days and months, whose lengths depend on the time zone.
 create or replace function rdq._in_seconds(span interval) returns interval
 language sql immutable
 return make_interval(secs => extract(epoch from span)::double precision);
 
-comment on function rdq._in_seconds(interval) is 'Returns an interval without days and months, whose lengths depend on the time zone.';
-
+-- Refuses (RD004) a queue that has a task without an origin among a thousand that wait and a thousand that run.
 create or replace function rdq._check_only_letters(queue text) returns void
 language plpgsql stable
 set enable_seqscan = off
@@ -140,6 +140,3 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._check_only_letters(text) is
-'Refuses (RD004) a queue that has a task without an origin among a thousand that wait and a thousand that run.';

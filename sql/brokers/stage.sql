@@ -7,6 +7,7 @@
 -- Two consumers could hand a message back and forth, and it would get a new budget each time. So the header rdq_stages lists the
 -- consumers to which its ancestors were sent. A letter from one of them keeps its marker, and so only a person sends it back.
 
+-- Returns the letters that have only inherited their marker. They lose it, unless they may be in a loop.
 create or replace function rdq._of_later_stages(letters rdq._arrival[]) returns rdq._arrival[]
 language plpgsql stable
 -- Runs with the settings of take_in().
@@ -45,9 +46,8 @@ begin
 end
 $$;
 
-comment on function rdq._of_later_stages(rdq._arrival[]) is
-'Returns the letters that have only inherited their marker. They lose it, unless they may be in a loop.';
-
+-- Tells by the headers of both tasks whether a letter evidently failed neither where a message was sent, nor in a retry topic
+-- of that.
 create or replace function rdq._failed_elsewhere(sent jsonb, failed jsonb, is_same_payload boolean) returns boolean
 language plpgsql immutable
 as $$
@@ -73,19 +73,14 @@ begin
 end
 $$;
 
-comment on function rdq._failed_elsewhere(jsonb, jsonb, boolean) is
-'Tells by the headers of both tasks whether a letter evidently failed neither where a message was sent, nor in a retry topic of that.';
-
+-- Returns "orders" for "orders", "orders-retry-5s" and "delay.orders".
 create or replace function rdq._without_retry(name text) returns text
 language sql immutable
 return ltrim(regexp_replace(
   name collate "C", '[._:-]?(retry|retries|delay|delayed|back-?off|wait)([._:-]?[0-9]+[a-z]{0,3})*(?![a-z])', '', 'gi'
 ), case when starts_with(name, '_') then '' else '_.:-' end);
 
-comment on function rdq._without_retry(text) is 'Returns "orders" for "orders", "orders-retry-5s" and "delay.orders".';
-
+-- Returns a hash of the consumer of a task, so short that a header holds those of all stages.
 create or replace function rdq._stage_of(headers jsonb) returns text
 language sql stable
 return left(encode(sha256(convert_to(jsonb_build_array(headers -> 'broker', headers -> 'consumer', headers -> 'group')::text, 'UTF8')), 'hex'), 8);
-
-comment on function rdq._stage_of(jsonb) is 'Returns a hash of the consumer of a task, so short that a header holds those of all stages.';

@@ -109,6 +109,7 @@ The answers are in the same order. `status` is the state that the call has given
 
 Errors: RD001, RD002, RD004, RD007, RD010, 55P03.';
 
+-- Returns the ids of a batch. Refuses (RD002) one that has the wrong form.
 create or replace function rdq._letter_ids(letters jsonb, payloads bytea[], origins bytea[]) returns uuid[]
 language plpgsql immutable
 as $$
@@ -131,8 +132,7 @@ begin
 end
 $$;
 
-comment on function rdq._letter_ids(jsonb, bytea[], bytea[]) is 'Returns the ids of a batch. Refuses (RD002) one that has the wrong form.';
-
+-- Gives another id to each letter that has a known one, but is a new failure.
 create or replace function rdq._unused_ids(ids uuid[], letters jsonb) returns uuid[]
 language plpgsql
 -- Runs with the settings of take_in().
@@ -175,8 +175,7 @@ begin
 end
 $$;
 
-comment on function rdq._unused_ids(uuid[], jsonb) is 'Gives another id to each letter that has a known one, but is a new failure.';
-
+-- Returns when a letter says that it failed, at most the given moment, or null.
 create or replace function rdq._time_of_letter(letter jsonb, moment timestamptz) returns timestamptz
 language sql stable
 -- Brokers write 0 or -1 for a time that they do not know.
@@ -184,8 +183,7 @@ return case when jsonb_typeof(letter -> 'failed_at') = 'number' and letter -> 'f
   to_timestamp(round(least((letter -> 'failed_at')::numeric, extract(epoch from moment)), 6))
 end;
 
-comment on function rdq._time_of_letter(jsonb, timestamptz) is 'Returns when a letter says that it failed, at most the given moment, or null.';
-
+-- Returns the time after which the sender of a letter no longer wants it to run, or null.
 create or replace function rdq._expiry_of_letter(letter jsonb) returns timestamptz
 language sql immutable
 -- No content is refused, so a time outside the years 1970 to 9999 counts as the nearest one within them.
@@ -193,16 +191,14 @@ return case when jsonb_typeof(letter -> 'expires_at') = 'number' then
   to_timestamp(round(least(greatest((letter -> 'expires_at')::numeric, 0), 253402300799), 6))
 end;
 
-comment on function rdq._expiry_of_letter(jsonb) is 'Returns the time after which the sender of a letter no longer wants it to run, or null.';
-
+-- Reads a UUID in its standard form; null for any other text.
 create or replace function rdq._uuid_or_null(content text) returns uuid
 language sql immutable
 return case when translate(lower(content collate "C"), '123456789abcdef', '000000000000000') = '00000000-0000-0000-0000-000000000000'
   then content::uuid
 end;
 
-comment on function rdq._uuid_or_null(text) is 'Reads a UUID in its standard form; null for any other text.';
-
+-- Returns the letters of a batch whose ids are not known, each once.
 create or replace function rdq._arrivals(ids uuid[], letters jsonb, payloads bytea[], origins bytea[], moment timestamptz)
 returns rdq._arrival[]
 language plpgsql stable
@@ -225,9 +221,8 @@ begin
 end
 $$;
 
-comment on function rdq._arrivals(uuid[], jsonb, bytea[], bytea[], timestamptz) is
-'Returns the letters of a batch whose ids are not known, each once.';
-
+-- Makes a task of each letter, with its failure as attempt 1, and buries or schedules it. Returns the answers of take_in() by
+-- place.
 create or replace function rdq._store_letters(source rdq.source, letters rdq._arrival[]) returns jsonb
 language plpgsql
 set enable_nestloop = off
@@ -343,15 +338,12 @@ begin
 end
 $$;
 
-comment on function rdq._store_letters(rdq.source, rdq._arrival[]) is
-'Makes a task of each letter, with its failure as attempt 1, and buries or schedules it. Returns the answers of take_in() by place.';
-
+-- Tells whether sending a letter back would repeat it for consumers that have not failed.
 create or replace function rdq._fans_out(letter jsonb) returns boolean
 language sql immutable
 return letter -> 'fans_out' is not distinct from 'true';
 
-comment on function rdq._fans_out(jsonb) is 'Tells whether sending a letter back would repeat it for consumers that have not failed.';
-
+-- Returns the ticket of a new letter that is not retried, for _bury().
 create or replace function rdq._dead_on_arrival(task_id uuid, queue text, dead_at timestamptz) returns rdq.dead
 language plpgsql immutable
 as $$
@@ -363,16 +355,14 @@ begin
 end
 $$;
 
-comment on function rdq._dead_on_arrival(uuid, text, timestamptz) is 'Returns the ticket of a new letter that is not retried, for _bury().';
-
+-- Returns a valid name for a consumer's queue or topic, or else that of the source.
 create or replace function rdq._handler_of(consumer text, queue text) returns text
 language sql immutable
 return case when rdq._is_name(consumer) then consumer else coalesce(
   nullif(ltrim(regexp_replace(lower(left(consumer, 240) collate "C"), '[^a-z0-9._-]+', '-', 'g'), '._-'), ''), queue
 ) end;
 
-comment on function rdq._handler_of(text, text) is 'Returns a valid name for a consumer''s queue or topic, or else that of the source.';
-
+-- Returns the failure of a letter. Only error_rules may call it TRANSIENT.
 create or replace function rdq._failure_of(letter jsonb) returns jsonb
 language sql immutable
 return case
@@ -381,8 +371,7 @@ return case
   else (letter -> 'error') - 'class' - 'chains'
 end - 'rdq_stack';
 
-comment on function rdq._failure_of(jsonb) is 'Returns the failure of a letter. Only error_rules may call it TRANSIENT.';
-
+-- Returns the headers of a letter's task: where it came from, and where it will go.
 create or replace function rdq._letter_headers(letter jsonb, late_failure_of uuid) returns jsonb
 language plpgsql immutable
 as $$
@@ -402,5 +391,3 @@ begin
   return nullif(given - '{consumer,destination,late_failure_of,rdq_recovery,rdq_round,rdq_traceable,rdq_tries}'::text[] || own, '{}');
 end
 $$;
-
-comment on function rdq._letter_headers(jsonb, uuid) is 'Returns the headers of a letter''s task: where it came from, and where it will go.';

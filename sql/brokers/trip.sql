@@ -171,6 +171,7 @@ In a queue that recovers, it waits longer for a day after a message has come bac
 
 Errors: RD001, RD002, RD007.';
 
+-- Presumes the success of trips without a locator, by when they were sent, or of those with one, by when they were read.
 create or replace function rdq._settle(queue text, destination text, sent_before timestamptz, max_tasks integer, is_followed boolean)
 returns bigint
 language plpgsql
@@ -241,9 +242,7 @@ begin
 end
 $$;
 
-comment on function rdq._settle(text, text, timestamptz, integer, boolean) is
-'Presumes the success of trips without a locator, by when they were sent, or of those with one, by when they were read.';
-
+-- Records presumed successes. The caller has taken the leases, and locked their trips.
 create or replace function rdq._presume(leases rdq.lease[], moment timestamptz) returns void
 language plpgsql
 -- Runs with the settings of settle().
@@ -270,21 +269,17 @@ begin
 end
 $$;
 
-comment on function rdq._presume(rdq.lease[], timestamptz) is
-'Records presumed successes. The caller has taken the leases, and locked their trips.';
-
+-- Returns a hash of the consumer and the key of a letter.
 create or replace function rdq._likeness(letter jsonb) returns bytea
 language sql stable
 return sha256(convert_to(jsonb_build_array(letter -> 'consumer', letter -> 'likeness')::text, 'UTF8'));
 
-comment on function rdq._likeness(jsonb) is 'Returns a hash of the consumer and the key of a letter.';
-
+-- Returns what a trip and its comeback have in common: source, consumer, key and payload.
 create or replace function rdq._trip_digest(queue text, likeness bytea, payload bytea) returns bytea
 language sql stable
 return sha256(likeness || sha256(payload) || convert_to(queue, 'UTF8'));
 
-comment on function rdq._trip_digest(text, bytea, bytea) is 'Returns what a trip and its comeback have in common: source, consumer, key and payload.';
-
+-- Counts the tasks of a bulk redrive that wait for their window, up to so many.
 create or replace function rdq._count_at_broker(redrive_id uuid, most bigint, except_ids uuid[]) returns bigint
 language plpgsql stable
 set enable_seqscan = off
@@ -310,5 +305,3 @@ begin
   );
 end
 $$;
-
-comment on function rdq._count_at_broker(uuid, bigint, uuid[]) is 'Counts the tasks of a bulk redrive that wait for their window, up to so many.';

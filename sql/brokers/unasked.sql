@@ -13,6 +13,7 @@
 -- Rounds end a loop that no letter shows: a consumer can publish a message anew before it gives up, and its letter then looks new.
 -- So where nothing is seen to come back, each new letter counts as the successor of one trip, and the twentieth in a row stays dead.
 
+-- Returns why recovery leaves out a broker's letter, as a code, or null. noted is its header rdq_recovery.
 create or replace function rdq._left_out(returns boolean, noted text, letter rdq.dead, failure rdq.attempt) returns text
 language sql immutable
 return case
@@ -28,16 +29,13 @@ return case
   else nullif(noted, 'allowed')
 end;
 
-comment on function rdq._left_out(boolean, text, rdq.dead, rdq.attempt) is
-'Returns why recovery leaves out a broker''s letter, as a code, or null. noted is its header rdq_recovery.';
-
+-- Tells whether rdq would recognise the message of a letter if it failed again.
 create or replace function rdq._is_traceable(letter jsonb) returns boolean
 language sql immutable
 -- Without the marker only its record, which the intake must be able to read, tells a comeback from a copy.
 return (letter @> '{"keeps_marker": true}' or letter ? 'locator' and letter #>> '{summary,record}' in ('read', 'unavailable')) is true;
 
-comment on function rdq._is_traceable(jsonb) is 'Tells whether rdq would recognise the message of a letter if it failed again.';
-
+-- Returns what in the description of a letter keeps it out of recovery, as a code of _left_out(), or null.
 create or replace function rdq._obstacle(letter jsonb, is_traceable boolean) returns text
 language sql immutable
 return case
@@ -47,15 +45,13 @@ return case
   when letter @> '{"unsendable": true}' then 'unsendable'
 end;
 
-comment on function rdq._obstacle(jsonb, boolean) is
-'Returns what in the description of a letter keeps it out of recovery, as a code of _left_out(), or null.';
-
+-- Returns how often a message was sent unasked before it came back late, or null.
 create or replace function rdq._earlier_tries(headers jsonb) returns integer
 language sql immutable
 return substring(headers ->> 'rdq_tries' collate "C" from '^[0-9]{1,4}$')::integer;
 
-comment on function rdq._earlier_tries(jsonb) is 'Returns how often a message was sent unasked before it came back late, or null.';
-
+-- Returns what a late letter inherits, so that it cannot go round for ever: the task that was sent, dated at its first failure,
+-- and its tries. After a person's redrive it begins anew, and these are null.
 create or replace function rdq._sent_before(late rdq._arrival, out is_same boolean, out task rdq.task, out tries integer)
 language plpgsql stable
 set enable_seqscan = off
@@ -75,10 +71,7 @@ begin
 end
 $$;
 
-comment on function rdq._sent_before(rdq._arrival) is
-'Returns what a late letter inherits, so that it cannot go round for ever: the task that was sent, dated at its first failure, and its
-tries. After a person''s redrive it begins anew, and these are null.';
-
+-- Makes new letters the successors of the last trips to their destination, one of each, and returns their rounds, from 1 to 20.
 create or replace function rdq._take_rounds(queue text, destination text, places bigint[]) returns table (place bigint, round integer)
 language plpgsql
 set enable_seqscan = off
@@ -116,6 +109,3 @@ begin
   select places[row_number() over ()], coalesce(t.round::integer, 0) % 20 + 1 from taken t;
 end
 $$;
-
-comment on function rdq._take_rounds(text, text, bigint[]) is
-'Makes new letters the successors of the last trips to their destination, one of each, and returns their rounds, from 1 to 20.';

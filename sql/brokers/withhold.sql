@@ -57,6 +57,7 @@ Each has a message for its history, and a reason, which decides what recovery do
 
 Errors: RD002, 55P03.';
 
+-- Releases the claims that nobody has asked for, and that other consumers would get too.
 create or replace function rdq._withhold_fan_outs(task_ids uuid[], claim_tokens uuid[], letters jsonb[]) returns void
 language plpgsql
 -- Runs with the settings of origins().
@@ -77,9 +78,7 @@ begin
 end
 $$;
 
-comment on function rdq._withhold_fan_outs(uuid[], uuid[], jsonb[]) is
-'Releases the claims that nobody has asked for, and that other consumers would get too.';
-
+-- Ends claims whose messages were not sent. An extra attempt is put back, and a retry dies. The caller has taken the leases.
 create or replace function rdq._release_unsent(leases rdq.lease[], messages text[]) returns void
 language plpgsql
 -- Runs with the settings of its callers.
@@ -120,6 +119,3 @@ begin
   group by r.reason;
 end
 $$;
-
-comment on function rdq._release_unsent(rdq.lease[], text[]) is
-'Ends claims whose messages were not sent. An extra attempt is put back, and a retry dies. The caller has taken the leases.';

@@ -163,6 +163,7 @@ millions.
 
 Errors: RD001, RD002, RD003, RD007.';
 
+-- Returns the rows of dlq_groups(), from what _count_groups() has counted for the same filter and patterns.
 create or replace function rdq._dead_letter_groups(filter jsonb, patterns text[], counts jsonb)
 returns table (
   fingerprint text,
@@ -216,9 +217,8 @@ begin
 end
 $$;
 
-comment on function rdq._dead_letter_groups(jsonb, text[], jsonb) is
-'Returns the rows of dlq_groups(), from what _count_groups() has counted for the same filter and patterns.';
-
+-- Counts all matching dead letters in one pass, by fingerprint, queue, reason, error_class and code_version. The
+-- fingerprint is null for the groups that are not on this page.
 create or replace function rdq._count_groups(filter jsonb, patterns text[], max_rows integer, after text) returns setof jsonb
 language plpgsql stable rows 1
 -- Returns a set of one row, because only "return query" may use parallel workers in every version.
@@ -268,16 +268,12 @@ begin
 end
 $$;
 
-comment on function rdq._count_groups(jsonb, text[], integer, text) is
-'Counts all matching dead letters in one pass, by fingerprint, queue, reason, error_class and code_version. The
-fingerprint is null for the groups that are not on this page.';
-
+-- Tells whether a cause whose last death was at this time is growing.
 create or replace function rdq._is_growing(last_dead_at timestamptz) returns boolean
 language sql volatile
 return last_dead_at > clock_timestamp() - interval '5 minutes';
 
-comment on function rdq._is_growing(timestamptz) is 'Tells whether a cause whose last death was at this time is growing.';
-
+-- Returns when the first and the last matching dead letter of a group died, unless that is given, and which one is the last.
 create or replace function rdq._group_ends(
   fingerprint text, queues text[], reasons text[], size bigint, filter jsonb, patterns text[],
   inout first_at timestamptz, inout last_at timestamptz, out task_id uuid, out handler text, out error_type text, out message text
@@ -316,6 +312,3 @@ begin
   limit 1;
 end
 $$;
-
-comment on function rdq._group_ends(text, text[], text[], bigint, jsonb, text[], timestamptz, timestamptz) is
-'Returns when the first and the last matching dead letter of a group died, unless that is given, and which one is the last.';

@@ -135,6 +135,7 @@ is then a code version under which it did.
 
 Errors: RD001, RD002, RD007.';
 
+-- Refuses (RD002) what cannot be noted on a cause.
 create or replace function rdq._check_note(state text, ticket_url text, note text, resolved_in text) returns void
 language plpgsql immutable
 as $$
@@ -160,8 +161,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_note(text, text, text, text) is 'Refuses (RD002) what cannot be noted on a cause.';
-
+-- Returns the code versions under which tasks of a queue died of a cause. A null element stands for deaths without one.
 create or replace function rdq._versions_of_cause(queue text, fingerprint text) returns text[]
 language plpgsql stable
 set enable_seqscan = off
@@ -185,11 +185,7 @@ begin
 end
 $$;
 
-comment on function rdq._versions_of_cause(text, text) is
-'Returns the code versions under which tasks of a queue died of a cause. A null element stands for deaths without one.';
-
+-- Returns what the audit keeps of a note.
 create or replace function rdq._noted(note rdq.cause_note) returns jsonb
 language sql stable
 return to_jsonb(note) - '{queue,fingerprint,old_versions,noted_by,noted_at}'::text[];
-
-comment on function rdq._noted(rdq.cause_note) is 'Returns what the audit keeps of a note.';

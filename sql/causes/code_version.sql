@@ -66,6 +66,8 @@ and versions may be missing. If no attempt was found then, one row with zeros sa
 
 Errors: RD001, RD002, RD007.';
 
+-- Returns up to max_tasks tasks in each state that may have had an attempt since a time, whether any were left out, and
+-- the time of the latest success that was.
 create or replace function rdq._latest_tasks(
   queue_name text,
   since timestamptz,
@@ -123,10 +125,7 @@ begin
 end
 $$;
 
-comment on function rdq._latest_tasks(text, timestamptz, integer) is
-'Returns up to max_tasks tasks in each state that may have had an attempt since a time, whether any were left out, and
-the time of the latest success that was.';
-
+-- Returns the code version that most recently worked in a queue, as far as workers have given one.
 create or replace function rdq._newest_code_version(queue text) returns text
 language sql stable
 set enable_seqscan = off
@@ -158,6 +157,3 @@ return coalesce(
     limit 1
   )
 );
-
-comment on function rdq._newest_code_version(text) is
-'Returns the code version that most recently worked in a queue, as far as workers have given one.';

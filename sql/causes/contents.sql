@@ -36,6 +36,8 @@ comment on function rdq.dlq_recent(text[]) is
 'Shows what is in some causes without counting them. For each fingerprint that has dead letters, it reads the newest 250,
 and returns their messages and lanes as `rdq.dlq_groups` does. `cut` is true if there may be more. Errors: RD002, RD003.';
 
+-- Returns the hundred largest groups of the matching dead letters with their contents, as a dry run shows them, and
+-- the counts of _count_groups().
 create or replace function rdq._preview(filter jsonb, patterns text[], out groups jsonb, out counts jsonb)
 language plpgsql stable
 set enable_nestloop = on
@@ -59,10 +61,7 @@ begin
 end
 $$;
 
-comment on function rdq._preview(jsonb, text[]) is
-'Returns the hundred largest groups of the matching dead letters with their contents, as a dry run shows them, and
-the counts of _count_groups().';
-
+-- Adds the ids of the matches to a filter with a rare message, so that all dead letters are read only once.
 create or replace function rdq._as_ids_if_few(filter jsonb, patterns text[]) returns jsonb
 language plpgsql stable
 -- Runs with the settings of its caller, which has a custom plan.
@@ -77,9 +76,7 @@ begin
 end
 $$;
 
-comment on function rdq._as_ids_if_few(jsonb, text[]) is
-'Adds the ids of the matches to a filter with a rare message, so that all dead letters are read only once.';
-
+-- Returns the most frequent messages and lanes of each group. groups are rows of _dead_letter_groups() for this filter.
 create or replace function rdq._contents(filter jsonb, patterns text[], groups jsonb)
 returns table (fingerprint text, messages jsonb, other_messages bigint, lanes jsonb, other_lanes bigint, sampled bigint)
 language plpgsql stable
@@ -107,9 +104,7 @@ begin
 end
 $$;
 
-comment on function rdq._contents(jsonb, text[], jsonb) is
-'Returns the most frequent messages and lanes of each group. groups are rows of _dead_letter_groups() for this filter.';
-
+-- Returns the five most frequent messages and lanes of some dead letters.
 create or replace function rdq._messages_and_lanes(
   texts text[], lane_ids uuid[],
   out messages jsonb, out other_messages bigint, out lanes jsonb, out other_lanes bigint, out sampled bigint
@@ -129,14 +124,12 @@ begin
 end
 $$;
 
-comment on function rdq._messages_and_lanes(text[], uuid[]) is 'Returns the five most frequent messages and lanes of some dead letters.';
-
+-- Adds up the counts of an array of messages or lanes.
 create or replace function rdq._total_count(entries jsonb) returns bigint
 language sql immutable
 return (select coalesce(sum((e.entry -> 'count')::bigint), 0) from jsonb_array_elements(entries) e (entry));
 
-comment on function rdq._total_count(jsonb) is 'Adds up the counts of an array of messages or lanes.';
-
+-- Returns about budget matching dead letters of these groups: all of a small one, and both ends of a large one.
 create or replace function rdq._oldest_and_newest(filter jsonb, patterns text[], groups jsonb, budget integer)
 returns table (fingerprint text, message text, lane_id uuid)
 language plpgsql stable
@@ -171,9 +164,8 @@ begin
 end
 $$;
 
-comment on function rdq._oldest_and_newest(jsonb, text[], jsonb, integer) is
-'Returns about budget matching dead letters of these groups: all of a small one, and both ends of a large one.';
-
+-- Returns the five most frequent forms of messages, with a count and an example each. Words that vary are <*>. A message
+-- counts as often as its weight says.
 create or replace function rdq._frequent_messages(messages text[], weights double precision[] default null) returns jsonb
 language plpgsql immutable
 as $$
@@ -235,10 +227,7 @@ begin
 end
 $$;
 
-comment on function rdq._frequent_messages(text[], double precision[]) is
-'Returns the five most frequent forms of messages, with a count and an example each. Words that vary are <*>. A message
-counts as often as its weight says.';
-
+-- Returns the words that occur at least so often in some messages, each with its count. A message without a count occurs once.
 create or replace function rdq._frequent_words(messages text[], counts double precision[], least_count double precision) returns jsonb
 language sql immutable
 as $$
@@ -251,9 +240,7 @@ as $$
   where w.count >= least_count
 $$;
 
-comment on function rdq._frequent_words(text[], double precision[], double precision) is
-'Returns the words that occur at least so often in some messages, each with its count. A message without a count occurs once.';
-
+-- Returns a message with <*> for each word that is not frequent, and the share of its words that are kept.
 create or replace function rdq._message_pattern(message text, frequent jsonb) returns table (form text, kept numeric)
 language sql immutable
 -- Inlined.
@@ -262,15 +249,12 @@ as $$
   from unnest(rdq._words(message)) w (word)
 $$;
 
-comment on function rdq._message_pattern(text, jsonb) is
-'Returns a message with <*> for each word that is not frequent, and the share of its words that are kept.';
-
+-- Returns a form with one <*> for each run of them.
 create or replace function rdq._pattern(form text) returns text
 language sql immutable
 return regexp_replace(form collate "C", '<[*]>( <[*]>)+', '<*>', 'g');
 
-comment on function rdq._pattern(text) is 'Returns a form with one <*> for each run of them.';
-
+-- Tells whether a message differs from a form only by numbers, ids and addresses where the form has <*>.
 create or replace function rdq._fits_form(message text, form text) returns boolean
 language plpgsql immutable
 as $$
@@ -287,14 +271,10 @@ begin
 end
 $$;
 
-comment on function rdq._fits_form(text, text) is
-'Tells whether a message differs from a form only by numbers, ids and addresses where the form has <*>.';
-
+-- Splits a message after each space, comma and line break.
 create or replace function rdq._words(message text) returns text[]
 language sql immutable
 -- A regular expression would take several times as long.
 return string_to_array(
   replace(replace(replace(message collate "C", ' ', ' ' || chr(31)), ',', ',' || chr(31)), chr(10), chr(10) || chr(31)), chr(31)
 );
-
-comment on function rdq._words(text) is 'Splits a message after each space, comma and line break.';

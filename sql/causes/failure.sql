@@ -77,6 +77,7 @@ become too few to be folded. It counts nothing.
 
 Errors: RD001, RD002, RD007.';
 
+-- Does the work of causes(). Returns all rows if max_rows is null.
 create or replace function rdq._causes(filter jsonb, max_rows integer, after text)
 returns table (
   queue text, cause text, handler text, error_type text, message text, failing bigint, dead bigint, lanes bigint, exact boolean,
@@ -224,8 +225,6 @@ begin
 end
 $$;
 
-comment on function rdq._causes(jsonb, integer, text) is 'Does the work of causes(). Returns all rows if max_rows is null.';
-
 create or replace view rdq.causes with (security_barrier) as
 select
   c.queue, c.cause, c.handler, c.error_type,
@@ -253,6 +252,8 @@ a retry, `dead` the dead letters, and `lanes` the lanes that have either. Cancel
 
 It counts in all your queues, whatever the conditions of the query. `rdq.causes(filter)` reads only what matches.';
 
+-- Folds the fingerprints of a queue: the first 10,000 of its dead letters, and those of its sample of retrying tasks, which are
+-- given.
 create or replace function rdq._members(queue text, fingerprints text[], task_ids uuid[])
 returns table (fingerprint text, cause text, pattern text)
 language plpgsql stable
@@ -286,9 +287,7 @@ begin
 end
 $$;
 
-comment on function rdq._members(text, text[], uuid[]) is
-'Folds the fingerprints of a queue: the first 10,000 of its dead letters, and those of its sample of retrying tasks, which are given.';
-
+-- Does what _fold() does, for any number of tasks, whose fingerprints may repeat.
 create or replace function rdq._fold_each(fingerprints text[], task_ids uuid[])
 returns table (fingerprint text, cause text, pattern text)
 language plpgsql stable
@@ -308,8 +307,8 @@ begin
 end
 $$;
 
-comment on function rdq._fold_each(text[], uuid[]) is 'Does what _fold() does, for any number of tasks, whose fingerprints may repeat.';
-
+-- Returns an object with the cause of each fingerprint of _members(), or null if the caller may not see the queue. With unsampled,
+-- it folds the fingerprints of all retrying tasks instead, if the queue has a folded cause.
 create or replace function rdq._cause_names(queue text, unsampled boolean default false) returns jsonb
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -349,10 +348,7 @@ begin
 end
 $$;
 
-comment on function rdq._cause_names(text, boolean) is
-'Returns an object with the cause of each fingerprint of _members(), or null if the caller may not see the queue. With unsampled,
-it folds the fingerprints of all retrying tasks instead, if the queue has a folded cause.';
-
+-- Returns the fingerprint of a retrying task, if the caller may see it.
 create or replace function rdq._retry_fingerprint(task_id uuid) returns text
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -369,8 +365,6 @@ begin
   );
 end
 $$;
-
-comment on function rdq._retry_fingerprint(uuid) is 'Returns the fingerprint of a retrying task, if the caller may see it.';
 
 create or replace view rdq.failures with (security_barrier) as
 select f.task_id, q.queue, f.cause, f.fingerprint, f.status, f.handler, f.lane, f.error_type, f.message, f.failed_at,

@@ -13,6 +13,8 @@
 -- Of a call's first 5,000 fingerprints, each costs two index lookups. Only where five share handler and type are their
 -- stacks read, and only where they share frames too are their words compared. All of it takes linear time, but for sorting.
 
+-- Returns the cause of each of the distinct fingerprints of one queue. task_ids has, for each, a dead or retrying task whose last
+-- failure has it. A fingerprint that is not folded is its own cause, and has no pattern.
 create or replace function rdq._fold(fingerprints text[], task_ids uuid[])
 returns table (fingerprint text, cause text, pattern text)
 language plpgsql stable
@@ -82,10 +84,8 @@ begin
 end
 $$;
 
-comment on function rdq._fold(text[], uuid[]) is
-'Returns the cause of each of the distinct fingerprints of one queue. task_ids has, for each, a dead or retrying task whose last
-failure has it. A fingerprint that is not folded is its own cause, and has no pattern.';
-
+-- Returns the attempt that gives a task its fingerprint: the last, unless that is an extra one which has left a dead letter as
+-- it was.
 create or replace function rdq._defining_failure(task_id uuid) returns setof rdq.attempt
 language sql stable
 -- Inlined into its callers. Reads attempt_pkey backwards.
@@ -101,16 +101,13 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._defining_failure(uuid) is
-'Returns the attempt that gives a task its fingerprint: the last, unless that is an extra one which has left a dead letter as it was.';
-
+-- Returns the name of the cause whose members have this form.
 create or replace function rdq._folded_name(handler text, error_type text, form text, frames text) returns text
 language sql stable
 -- No wording has this character, so no fingerprint is the same.
 return rdq._fingerprint_hash(handler, error_type, E'\x1e' || form, frames);
 
-comment on function rdq._folded_name(text, text, text, text) is 'Returns the name of the cause whose members have this form.';
-
+-- Returns the outline of each wording, with <*> in the slots that hold names.
 create or replace function rdq._forms(wordings text[]) returns text[]
 language plpgsql stable
 -- Runs with the settings of _fold().
@@ -154,15 +151,13 @@ begin
 end
 $$;
 
-comment on function rdq._forms(text[]) is 'Returns the outline of each wording, with <*> in the slots that hold names.';
-
+-- Returns what is compared of a form: its words, without the marks between them.
 create or replace function rdq._outline(form text) returns text
 language sql immutable
 -- A name with a digit is an <id> already, which has swallowed the mark after it.
 return rdq._pattern(translate(replace(form collate "C", '<id>', '<*>'), ':.,', ''));
 
-comment on function rdq._outline(text) is 'Returns what is compared of a form: its words, without the marks between them.';
-
+-- Returns the runs of the rarest words of a form, with the text around each. ending is the text after the last one.
 create or replace function rdq._slots(form text, counts jsonb)
 returns table (outline text, place integer, before text, content text, after text, ending text)
 language plpgsql immutable
@@ -205,9 +200,7 @@ begin
 end
 $$;
 
-comment on function rdq._slots(text, jsonb) is
-'Returns the runs of the rarest words of a form, with the text around each. ending is the text after the last one.';
-
+-- Returns how many different values a slot needs to be taken for a name, to judge by one of them; null if this one is none.
 create or replace function rdq._values_needed(before text, content text, after text) returns integer
 language plpgsql immutable
 as $$
@@ -236,6 +229,3 @@ begin
   end;
 end
 $$;
-
-comment on function rdq._values_needed(text, text, text) is
-'Returns how many different values a slot needs to be taken for a name, to judge by one of them; null if this one is none.';

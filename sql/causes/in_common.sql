@@ -84,6 +84,7 @@ comment on function rdq.dlq_in_common(jsonb) is
 'Does what `rdq.in_common` does, for a filter of `rdq.causes`. It draws from the 2,500 oldest and the 2,500 newest dead letters
 that match, and from the sample of retrying tasks. Errors: RD001, RD002, RD003, RD007.';
 
+-- Returns the documents of the first tasks: 2 MiB of them, but at least twenty.
 create or replace function rdq._documents(task_ids uuid[]) returns jsonb[]
 language plpgsql stable
 as $$
@@ -100,8 +101,7 @@ begin
 end
 $$;
 
-comment on function rdq._documents(uuid[]) is 'Returns the documents of the first tasks: 2 MiB of them, but at least twenty.';
-
+-- Returns for each field of a document that it is there (with a null value), its type, and its value. A redacted one is only there.
 create or replace function rdq._field_values(document jsonb) returns table (field text, parent text, type text, value text)
 language sql immutable
 as $$
@@ -130,9 +130,7 @@ as $$
   ) f (type, value)
 $$;
 
-comment on function rdq._field_values(jsonb) is
-'Returns for each field of a document that it is there (with a null value), its type, and its value. A redacted one is only there.';
-
+-- Does the work of in_common() for the documents of both samples.
 create or replace function rdq._standing_out(here jsonb[], usual jsonb[])
 returns table (field text, value text, share numeric, usual_share numeric)
 language sql stable
@@ -186,17 +184,14 @@ as $$
   limit 20
 $$;
 
-comment on function rdq._standing_out(jsonb[], jsonb[]) is 'Does the work of in_common() for the documents of both samples.';
-
+-- Tells whether one share exceeds another by more than chance would in one of about 1,500 samples.
 create or replace function rdq._is_more_frequent(hits bigint, size integer, other_hits bigint, other_size integer) returns boolean
 language sql immutable
 -- After Anscombe's transform, a share among n has the variance 1 / (4n + 2), whatever the share is.
 return asin(sqrt((hits + 0.375) / (size + 0.75))) - asin(sqrt((other_hits + 0.375) / (other_size + 0.75)))
   > 3.2 * sqrt(1.0 / (4 * size + 2) + 1.0 / (4 * other_size + 2));
 
-comment on function rdq._is_more_frequent(bigint, integer, bigint, integer) is
-'Tells whether one share exceeds another by more than chance would in one of about 1,500 samples.';
-
+-- Tells whether a value, type or absence is a finding. present counts the tasks that have the field at all.
 create or replace function rdq._stands_out(
   value text, is_shape boolean, present bigint, hits bigint, size integer, usual_hits bigint, usual_size integer
 ) returns boolean
@@ -210,6 +205,3 @@ return hits >= 3 and hits >= 0.1 * size and 2 * usual_hits * size <= hits * usua
     else rdq._is_more_frequent(hits, size, 500000, 1000000)
   end
 );
-
-comment on function rdq._stands_out(text, boolean, bigint, bigint, integer, bigint, integer) is
-'Tells whether a value, type or absence is a finding. present counts the tasks that have the field at all.';

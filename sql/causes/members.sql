@@ -4,6 +4,7 @@
 -- selecting its tasks while tenants are repaired or archived one by one. Nothing is stored for a name, but it is a hash of the form
 -- that its members share. So a single fingerprint can prove that it belongs: one of the forms that it could have has this hash.
 
+-- Returns the fingerprints of a cause, with those of its archived tasks; null if it has none. names are the queue's _cause_names().
 create or replace function rdq._cause_members(queue text, name text, names jsonb) returns text[]
 language plpgsql stable
 set enable_nestloop = on
@@ -35,9 +36,7 @@ begin
 end
 $$;
 
-comment on function rdq._cause_members(text, text, jsonb) is
-'Returns the fingerprints of a cause, with those of its archived tasks; null if it has none. names are the queue''s _cause_names().';
-
+-- Refuses (RD003) the unknown cause of a filter that has matched nothing. An action that is done would say that it is repaired.
 create or replace function rdq._check_cause(filter jsonb) returns void
 language plpgsql stable
 as $$
@@ -54,15 +53,12 @@ begin
 end
 $$;
 
-comment on function rdq._check_cause(jsonb) is
-'Refuses (RD003) the unknown cause of a filter that has matched nothing. An action that is done would say that it is repaired.';
-
+-- Tells whether the trends of a queue know a fingerprint, whose tasks may all be gone.
 create or replace function rdq._has_died_of(queue text, fingerprint text) returns boolean
 language sql stable
 return exists (select from rdq._counts_of_cause(queue collate "C", fingerprint collate "C", '-infinity'));
 
-comment on function rdq._has_died_of(text, text) is 'Tells whether the trends of a queue know a fingerprint, whose tasks may all be gone.';
-
+-- Returns the first 10,000 fingerprints of a queue's archive, each with one task.
 create or replace function rdq._archived_fingerprints(queue text) returns table (fingerprint text, task_id uuid)
 language plpgsql stable
 set enable_seqscan = off
@@ -92,8 +88,8 @@ begin
 end
 $$;
 
-comment on function rdq._archived_fingerprints(text) is 'Returns the first 10,000 fingerprints of a queue''s archive, each with one task.';
-
+-- Returns the fingerprints of a cause that no list shows any more, from among the dead letters of a queue and the given tasks.
+-- It finds none if more than 500 of their fingerprints are not folded.
 create or replace function rdq._remnants(queue text, name text, fingerprints text[], task_ids uuid[]) returns text[]
 language plpgsql stable
 -- Runs with the settings of _cause_members().
@@ -129,10 +125,7 @@ begin
 end
 $$;
 
-comment on function rdq._remnants(text, text, text[], uuid[]) is
-'Returns the fingerprints of a cause that no list shows any more, from among the dead letters of a queue and the given tasks. It finds
-none if more than 500 of their fingerprints are not folded.';
-
+-- Returns what _forms() could make of a wording beside others: with a name among its first 40 words, or two among its first 20.
 create or replace function rdq._possible_forms(wording text) returns setof text
 language sql stable
 as $$
@@ -160,6 +153,3 @@ as $$
     join slot b on a.last + 1 < b.first and b.last < 20
   ) f (words)
 $$;
-
-comment on function rdq._possible_forms(text) is
-'Returns what _forms() could make of a wording beside others: with a name among its first 40 words, or two among its first 20.';

@@ -64,6 +64,8 @@ fingerprints.
 
 Errors: RD001, RD002, RD007, RD010.';
 
+-- Changes the fingerprints of one page of dead letters. Returns those that changed as they were, their new fingerprints,
+-- and which new cause may inherit the note of which old one.
 create or replace function rdq._regroup_page(
   queue text,
   after text,
@@ -126,10 +128,7 @@ begin
 end
 $$;
 
-comment on function rdq._regroup_page(text, text, integer) is
-'Changes the fingerprints of one page of dead letters. Returns those that changed as they were, their new fingerprints,
-and which new cause may inherit the note of which old one.';
-
+-- Returns the fingerprint that a failure had up to version 0.2.0.
 create or replace function rdq._fingerprint_0_2(handler text, error_type text, message text) returns text
 language sql stable parallel safe
 return left(encode(sha256(convert_to(concat(handler, E'\n', error_type, E'\n', regexp_replace(
@@ -137,8 +136,7 @@ return left(encode(sha256(convert_to(concat(handler, E'\n', error_type, E'\n', r
   '[' || rdq._word_characters() || '_.:/+-]*[0-9][' || rdq._word_characters() || '_.:/+-]*', '<id>', 'g'
 )), 'UTF8')), 'hex'), 16);
 
-comment on function rdq._fingerprint_0_2(text, text, text) is 'Returns the fingerprint that a failure had up to version 0.2.0.';
-
+-- Returns the fingerprint that a dead letter would get today, and the one of 0.2.0 if its queue has a note on that.
 create or replace function rdq._cause_today(letter rdq.dead) returns table (new text, noted_as text)
 language sql stable
 -- Inlined.
@@ -167,9 +165,8 @@ as $$
   ) a
 $$;
 
-comment on function rdq._cause_today(rdq.dead) is
-'Returns the fingerprint that a dead letter would get today, and the one of 0.2.0 if its queue has a note on that.';
-
+-- Tells whether a regroup would change one of the ten oldest dead letters of a queue, or find a note for one of these or of
+-- the ten newest.
 create or replace function rdq._needs_regroup(queue text) returns boolean
 language sql stable
 -- Runs with the settings of _doctor_finished(), and reads dead_by_queue from both ends.
@@ -192,10 +189,7 @@ as $$
   )
 $$;
 
-comment on function rdq._needs_regroup(text) is
-'Tells whether a regroup would change one of the ten oldest dead letters of a queue, or find a note for one of these or of
-the ten newest.';
-
+-- Counts the deaths of these dead letters under new fingerprints instead of their own.
 create or replace function rdq._move_death_counts(letters rdq.dead[], fingerprints text[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -243,6 +237,3 @@ begin
   end loop;
 end
 $$;
-
-comment on function rdq._move_death_counts(rdq.dead[], text[]) is
-'Counts the deaths of these dead letters under new fingerprints instead of their own.';

@@ -158,6 +158,7 @@ comment on function rdq.attempt_limit(uuid) is
 `VANISHED`, or `EXHAUSTED` if the limit is its `max_attempts`. A deadline may end it sooner. Returns no row for a task
 that does not exist, or that you may not see.';
 
+-- Returns how much of its budget the ended attempts of a task have used up, and the limit that applies to it.
 create or replace function rdq._budget(task_id uuid)
 returns table (queue text, spent integer, attempt_limit integer, limit_reason text)
 language plpgsql stable rows 1
@@ -185,9 +186,7 @@ begin
 end
 $$;
 
-comment on function rdq._budget(uuid) is
-'Returns how much of its budget the ended attempts of a task have used up, and the limit that applies to it.';
-
+-- Returns the last attempt of this life that failed or vanished. A waiting task is retrying if there is one.
 create or replace function rdq._last_failure(task_id uuid, life integer) returns setof rdq.attempt
 language sql stable
 -- Inlined into its callers. Reads attempt_pkey backwards.
@@ -199,9 +198,8 @@ as $$
   where a.life = _last_failure.life and a.outcome <> 'SUCCEEDED'
 $$;
 
-comment on function rdq._last_failure(uuid, integer) is
-'Returns the last attempt of this life that failed or vanished. A waiting task is retrying if there is one.';
-
+-- Reads a filter over retrying tasks. Refuses (RD001, RD002, RD007) one that is not valid, or names a queue in which the
+-- caller lacks the capability.
 create or replace function rdq._retry_filter(filter jsonb, capability text) returns jsonb
 language plpgsql stable
 as $$
@@ -215,10 +213,8 @@ begin
 end
 $$;
 
-comment on function rdq._retry_filter(jsonb, text) is
-'Reads a filter over retrying tasks. Refuses (RD001, RD002, RD007) one that is not valid, or names a queue in which the
-caller lacks the capability.';
-
+-- Tells whether the last failure of a task matches a filter. The caller checks queue and lane, which the ticket has, and
+-- the fingerprint, which is dear.
 create or replace function rdq._failure_matches(handler text, attempt rdq.attempt, filter jsonb) returns boolean
 language sql stable
 return (filter ->> 'handler' is null or handler = filter ->> 'handler')
@@ -231,10 +227,8 @@ return (filter ->> 'handler' is null or handler = filter ->> 'handler')
   and (filter ->> 'since' is null or attempt.finished_at >= (filter ->> 'since')::timestamptz)
   and (filter ->> 'until' is null or attempt.finished_at < (filter ->> 'until')::timestamptz);
 
-comment on function rdq._failure_matches(text, rdq.attempt, jsonb) is
-'Tells whether the last failure of a task matches a filter. The caller checks queue and lane, which the ticket has, and
-the fingerprint, which is dear.';
-
+-- Returns the fingerprints that a filter lists. Those of a cause came from a sample, so it adds those among some tasks that
+-- have this cause.
 create or replace function rdq._selected_fingerprints(filter jsonb, fingerprints text[], task_ids uuid[]) returns text[]
 language plpgsql stable
 as $$
@@ -245,9 +239,8 @@ begin
 end
 $$;
 
-comment on function rdq._selected_fingerprints(jsonb, text[], uuid[]) is
-'Returns the fingerprints that a filter lists. Those of a cause came from a sample, so it adds those among some tasks that have this cause.';
-
+-- Returns the retrying tasks that match a filter in the queues that the caller may see, or a sample of about 1,000.
+-- is_sample says that tasks which may have the same cause were left out.
 create or replace function rdq._retrying(filter jsonb)
 returns table (
   task_id uuid,
@@ -334,10 +327,7 @@ begin
 end
 $$;
 
-comment on function rdq._retrying(jsonb) is
-'Returns the retrying tasks that match a filter in the queues that the caller may see, or a sample of about 1,000.
-is_sample says that tasks which may have the same cause were left out.';
-
+-- Returns one row: the pause or open breaker that stops a task even when it is due, or null. Limits only slow it down.
 create or replace function rdq._hold_reason(queue text, lane_id uuid) returns setof text
 language sql stable
 -- Inlined into its callers.
@@ -349,9 +339,7 @@ as $$
   end
 $$;
 
-comment on function rdq._hold_reason(text, uuid) is
-'Returns one row: the pause or open breaker that stops a task even when it is due, or null. Limits only slow it down.';
-
+-- Counts the results of _hold_reason(), such as {"breaker": 3}.
 create or replace function rdq._count_holds(holds text[], weights double precision[] default null) returns jsonb
 language sql immutable
 return (
@@ -363,5 +351,3 @@ return (
     group by h.held_by
   ) c
 );
-
-comment on function rdq._count_holds(text[], double precision[]) is 'Counts the results of _hold_reason(), such as {"breaker": 3}.';

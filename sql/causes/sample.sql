@@ -4,6 +4,8 @@
 -- in one queue or lane hides no other, and a backlog or what is scheduled far ahead hides no retries. Two looks at the
 -- same rows agree.
 
+-- Returns the tickets whose tasks may have attempts, in some queues and in one lane or all. If there are more than most, it
+-- returns about that many.
 create or replace function rdq._sample_tickets(queues text[], lane text, most integer)
 returns table (task_id uuid, queue text, lane_id uuid, due_at timestamptz, life integer, weight double precision)
 language plpgsql stable
@@ -30,10 +32,7 @@ begin
 end
 $$;
 
-comment on function rdq._sample_tickets(text[], text, integer) is
-'Returns the tickets whose tasks may have attempts, in some queues and in one lane or all. If there are more than most, it
-returns about that many.';
-
+-- Returns the tickets of a queue, or of one of its lanes, whose tasks may have attempts: all, or some 10,000 with weights.
 create or replace function rdq._read_tickets(queue text, only_lane uuid)
 returns table (task_id uuid, lane_id uuid, due_at timestamptz, life integer, weight double precision)
 language plpgsql stable
@@ -97,9 +96,7 @@ begin
 end
 $$;
 
-comment on function rdq._read_tickets(text, uuid) is
-'Returns the tickets of a queue, or of one of its lanes, whose tasks may have attempts: all, or some 10,000 with weights.';
-
+-- Returns a random part of the tickets whose tasks may have attempts.
 create or replace function rdq._some_tickets(queue text, lane_id uuid, percent real) returns setof rdq.due
 language sql stable
 -- Inlined into its callers.
@@ -109,8 +106,8 @@ as $$
   where d.has_history and d.queue = _some_tickets.queue collate "C" and (_some_tickets.lane_id is null or d.lane_id = _some_tickets.lane_id)
 $$;
 
-comment on function rdq._some_tickets(text, uuid, real) is 'Returns a random part of the tickets whose tasks may have attempts.';
-
+-- Shares a total between strata of these sizes, with max-min fairness: returns the most that one of them gets, if smaller
+-- ones get all that they need.
 create or replace function rdq._fair_share(sizes bigint[], total integer) returns double precision
 language sql immutable
 return (
@@ -121,7 +118,3 @@ return (
     window smaller as (order by s.size rows unbounded preceding)
   ) s
 );
-
-comment on function rdq._fair_share(bigint[], integer) is
-'Shares a total between strata of these sizes, with max-min fairness: returns the most that one of them gets, if smaller
-ones get all that they need.';

@@ -53,12 +53,12 @@ are missing. Every dead letter of the time range is read; for whole hours, `rdq.
 
 Errors: RD001, RD002, RD003, RD007.';
 
+-- Returns when a timeline or a trend starts if the caller does not say.
 create or replace function rdq._default_since(bucket interval) returns timestamptz
 language sql volatile
 return clock_timestamp() - case when bucket > interval '1 hour' then interval '7 days' else interval '1 day' end;
 
-comment on function rdq._default_since(interval) is 'Returns when a timeline or a trend starts if the caller does not say.';
-
+-- Refuses (RD002) a bucket that does not divide a day evenly.
 create or replace function rdq._check_bucket(bucket interval) returns void
 language plpgsql immutable
 as $$
@@ -73,5 +73,3 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._check_bucket(interval) is 'Refuses (RD002) a bucket that does not divide a day evenly.';

@@ -102,6 +102,7 @@ and not all of these were redriven or purged, and `cut` if there are more rows t
 
 Errors: RD001, RD002, RD003, RD007.';
 
+-- Returns when the first bucket of a time range starts, and how many it has. Refuses (RD002) too short and too many ones.
 create or replace function rdq._trend_buckets(
   since timestamptz,
   until timestamptz,
@@ -134,9 +135,7 @@ begin
 end
 $$;
 
-comment on function rdq._trend_buckets(timestamptz, timestamptz, interval) is
-'Returns when the first bucket of a time range starts, and how many it has. Refuses (RD002) too short and too many ones.';
-
+-- Returns when the newest dead letter of a cause died in a queue, or null. Cancels do not count.
 create or replace function rdq._last_still_dead(queue text, fingerprint text) returns timestamptz
 language plpgsql stable
 set enable_seqscan = off
@@ -159,8 +158,7 @@ begin
 end
 $$;
 
-comment on function rdq._last_still_dead(text, text) is 'Returns when the newest dead letter of a cause died in a queue, or null. Cancels do not count.';
-
+-- Returns the counts of a time range that match a filter, in the queues that the caller may see.
 create or replace function rdq._death_counts(filter jsonb, fingerprints text[], since_at timestamptz, before_at timestamptz)
 returns setof rdq.death_count
 language plpgsql stable
@@ -196,9 +194,7 @@ begin
 end
 $$;
 
-comment on function rdq._death_counts(jsonb, text[], timestamptz, timestamptz) is
-'Returns the counts of a time range that match a filter, in the queues that the caller may see.';
-
+-- Adds up to max_rows new counts of deaths to the sums of their hours, and deletes as many sums that are too old.
 create or replace function rdq._fold_deaths(max_rows integer, queues text[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -261,6 +257,3 @@ begin
   ));
 end
 $$;
-
-comment on function rdq._fold_deaths(integer, text[]) is
-'Adds up to max_rows new counts of deaths to the sums of their hours, and deletes as many sums that are too old.';

@@ -10,19 +10,18 @@
 --
 -- The pragmas are for plpgsql_check, which runs without Citus and so does not find its tables.
 
+-- Tells whether the server has loaded the library of Citus.
 create or replace function rdq._citus_is_loaded() returns boolean
 language sql immutable
 -- Only a restart loads Citus. So the planner folds this, and without Citus no trace of this file is left in a plan.
 return pg_catalog.current_setting('citus.version', true) is not null;
 
-comment on function rdq._citus_is_loaded() is 'Tells whether the server has loaded the library of Citus.';
-
+-- Tells whether this session does a part of the transaction of another node.
 create or replace function rdq._called_by_citus() returns boolean
 language sql stable
 return rdq._citus_is_loaded() and pg_catalog.starts_with(pg_catalog.current_setting('application_name'), 'citus_internal');
 
-comment on function rdq._called_by_citus() is 'Tells whether this session does a part of the transaction of another node.';
-
+-- Sets whether Citus repeats the DDL and grants of this transaction on the other nodes. Returns the setting before.
 create or replace function rdq._propagate_ddl(setting text) returns text
 language plpgsql
 as $$
@@ -36,9 +35,7 @@ begin
 end
 $$;
 
-comment on function rdq._propagate_ddl(text) is
-'Sets whether Citus repeats the DDL and grants of this transaction on the other nodes. Returns the setting before.';
-
+-- Tells whether two-phase commit can be forced. It needs the extension citus.
 create or replace function rdq._has_anchor() returns boolean
 language plpgsql stable
 as $$
@@ -48,14 +45,12 @@ begin
 end
 $$;
 
-comment on function rdq._has_anchor() is 'Tells whether two-phase commit can be forced. It needs the extension citus.';
-
+-- Returns the command that creates a missing anchor.
 create or replace function rdq._anchor_advice() returns text
 language sql immutable
 return 'rdq-runner migrate --reload  # on the coordinator; if rdq runs on the workers: rdq-runner cluster install';
 
-comment on function rdq._anchor_advice() is 'Returns the command that creates a missing anchor.';
-
+-- Makes Citus commit this transaction in two phases. Refuses (RD004) if it cannot, and a call that bypasses the front.
 create or replace function rdq._force_two_phase_commit() returns boolean
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
@@ -82,17 +77,13 @@ begin
 end
 $$;
 
-comment on function rdq._force_two_phase_commit() is
-'Makes Citus commit this transaction in two phases. Refuses (RD004) if it cannot, and a call that bypasses the front.';
-
+-- Returns true once it is certain that the transaction commits on all nodes or on none.
 create or replace function rdq._commit_together() returns boolean
 language sql volatile
 -- Inlined, and then the constant true on a plain PostgreSQL.
 return not rdq._citus_is_loaded() or rdq._force_two_phase_commit();
 
-comment on function rdq._commit_together() is
-'Returns true once it is certain that the transaction commits on all nodes or on none.';
-
+-- On a coordinator: creates the anchor if there are workers, and closes the copies that Citus has made of 0.2.0.
 create or replace function rdq._set_up_citus() returns void
 language plpgsql
 as $$
@@ -129,9 +120,7 @@ begin
 end
 $$;
 
-comment on function rdq._set_up_citus() is
-'On a coordinator: creates the anchor if there are workers, and closes the copies that Citus has made of 0.2.0.';
-
+-- Finds a Citus cluster in which rdq cannot force two-phase commit.
 create or replace function rdq._doctor_citus()
 returns table (severity text, subject text, finding text, advice text)
 language plpgsql stable
@@ -148,5 +137,3 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._doctor_citus() is 'Finds a Citus cluster in which rdq cannot force two-phase commit.';

@@ -19,6 +19,7 @@
 -- A queue has one pause_reason, but a drain and an operator may both have paused it. Then the operator's reason follows the
 -- drain's, and its pause outlasts the drain. Nobody else ends the pause of a drain by mistake: see _keep_drain().
 
+-- Tells whether a task came from a broker and has not succeeded. It stays with its intake, because its trips do not move.
 create or replace function rdq._is_open_letter(task_id uuid) returns boolean
 language sql stable
 as $$
@@ -26,9 +27,7 @@ as $$
     and not exists (select from rdq.attempt a where a.task_id = _is_open_letter.task_id and a.outcome = 'SUCCEEDED')
 $$;
 
-comment on function rdq._is_open_letter(uuid) is
-'Tells whether a task came from a broker and has not succeeded. It stays with its intake, because its trips do not move.';
-
+-- Returns why this node cannot take part in a drain of these queues now.
 create or replace function rdq._drain_obstacles(node text, queues text[]) returns setof text
 language sql stable
 as $$
@@ -48,8 +47,8 @@ as $$
   ))
 $$;
 
-comment on function rdq._drain_obstacles(text, text[]) is 'Returns why this node cannot take part in a drain of these queues now.';
-
+-- Pauses a queue that is not paused. own_reason is that of an operator's pause on the old node, which outlasts the drain.
+-- Only the drain of earlier releases calls it.
 create or replace function rdq._pause_for_drain(node text, queue text, own_reason text) returns void
 language plpgsql
 as $$
@@ -61,10 +60,9 @@ begin
 end
 $$;
 
-comment on function rdq._pause_for_drain(text, text, text) is
-'Pauses a queue that is not paused. own_reason is that of an operator''s pause on the old node, which outlasts the drain.
-Only the drain of earlier releases calls it.';
-
+-- Deletes some 4 MiB of these tasks, and returns their envelopes. Leaves those that are locked, or whose handler may still run.
+-- One that waits for an extra attempt moves as it was before. One that recovery follows has recover_since, the time of that
+-- setting.
 create or replace function rdq._take_out(task_ids uuid[]) returns jsonb
 language plpgsql
 set enable_seqscan = off
@@ -123,10 +121,7 @@ begin
 end
 $$;
 
-comment on function rdq._take_out(uuid[]) is
-'Deletes some 4 MiB of these tasks, and returns their envelopes. Leaves those that are locked, or whose handler may still run.
-One that waits for an extra attempt moves as it was before. One that recovery follows has recover_since, the time of that setting.';
-
+-- Orders the copies of a task: the greatest has come furthest, or was submitted first.
 create or replace function rdq._progress(envelope jsonb) returns numeric[]
 language sql stable
 return array[
@@ -134,8 +129,7 @@ return array[
   (envelope ->> 'status' = 'DEAD')::integer, -extract(epoch from (envelope ->> 'created_at')::timestamptz)
 ];
 
-comment on function rdq._progress(jsonb) is 'Orders the copies of a task: the greatest has come furthest, or was submitted first.';
-
+-- Stores what _take_out() has returned on another node. Refuses (RD005, RD011) an id that belongs to other work.
 create or replace function rdq._receive(envelopes jsonb) returns void
 language plpgsql
 set enable_seqscan = off
@@ -177,9 +171,7 @@ begin
 end
 $$;
 
-comment on function rdq._receive(jsonb) is
-'Stores what _take_out() has returned on another node. Refuses (RD005, RD011) an id that belongs to other work.';
-
+-- Returns what moves besides tasks: pauses and settings of lanes, open breakers, notes on causes.
 create or replace function rdq._queue_state(queues text[]) returns table (queue text, lane text, kind text, content jsonb)
 language sql stable
 as $$
@@ -190,8 +182,7 @@ as $$
   select n.queue, null, 'note', to_jsonb(n) from rdq.cause_note n where n.queue = any (queues)
 $$;
 
-comment on function rdq._queue_state(text[]) is 'Returns what moves besides tasks: pauses and settings of lanes, open breakers, notes on causes.';
-
+-- Stores a row of _queue_state(). What this node has stays, except that a stop wins.
 create or replace function rdq._receive_state(kind text, content jsonb) returns void
 language sql
 as $$
@@ -211,5 +202,3 @@ as $$
   select r.* from jsonb_populate_record(null::rdq.cause_note, content) r where kind = 'note'
   on conflict do nothing;
 $$;
-
-comment on function rdq._receive_state(text, jsonb) is 'Stores a row of _queue_state(). What this node has stays, except that a stop wins.';

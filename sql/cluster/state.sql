@@ -7,6 +7,7 @@
 --
 -- Tokens are not copied, because to revoke one on its node must end it.
 
+-- Returns all that operators have set on this node, as rows for _adopt().
 create or replace function rdq._operator_state() returns table (kind text, queue text, lane text, content jsonb)
 language sql stable
 set intervalstyle = 'postgres'
@@ -29,8 +30,7 @@ as $$
   from rdq.grants g
 $$;
 
-comment on function rdq._operator_state() is 'Returns all that operators have set on this node, as rows for _adopt().';
-
+-- Stores a row of another node's _operator_state(), unless this node has its own, or lacks the queue or the role.
 create or replace function rdq._adopt(kind text, queue text, lane text, content jsonb) returns void
 language plpgsql
 set intervalstyle = 'postgres'
@@ -84,17 +84,14 @@ begin
 end
 $$;
 
-comment on function rdq._adopt(text, text, text, jsonb) is
-'Stores a row of another node''s _operator_state(), unless this node has its own, or lacks the queue or the role.';
-
+-- Returns what people have set for a lane, without a pause that has ended.
 create or replace function rdq._lane_state(own rdq.lane) returns jsonb
 language sql stable
 as $$
   select rdq._own_settings(own) - case when own.paused_until > statement_timestamp() then '{}' else '{paused_until,pause_reason}' end::text[]
 $$;
 
-comment on function rdq._lane_state(rdq.lane) is 'Returns what people have set for a lane, without a pause that has ended.';
-
+-- Returns the pauses and settings of the lanes that the caller may see. Unlike rdq.lanes, it does not look at other lanes.
 create or replace function rdq._lane_states() returns table (queue text, lane text, state jsonb)
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -102,6 +99,3 @@ set extra_float_digits = 1
 as $$
   select l.queue, l.lane, rdq._lane_state(l) from rdq.lane l where rdq._permitted(l.queue, (select rdq._queue_patterns('viewer')))
 $$;
-
-comment on function rdq._lane_states() is
-'Returns the pauses and settings of the lanes that the caller may see. Unlike rdq.lanes, it does not look at other lanes.';

@@ -328,6 +328,7 @@ are due, as in `rdq.retry_groups`.
 
 Errors: RD001, RD002, RD007.';
 
+-- Applies a verb to the oldest `most` of a selection, or to all, with a row of the audit for each queue and each `step` tasks.
 create or replace function rdq._at_once(
   run rdq.run, task_ids uuid[], entry jsonb, most bigint default null, step integer default 1000000000,
   out matched bigint, out done bigint, out skipped_why jsonb
@@ -370,9 +371,7 @@ begin
 end
 $$;
 
-comment on function rdq._at_once(rdq.run, uuid[], jsonb, bigint, integer) is
-'Applies a verb to the oldest `most` of a selection, or to all, with a row of the audit for each queue and each `step` tasks.';
-
+-- Does the work of the verbs with _many, but for redrive_many().
 create or replace function rdq._many_at_once(verb text, states jsonb, task_ids uuid[], dry_run boolean, reason text)
 returns table (done bigint, skipped bigint, skipped_why jsonb)
 language plpgsql
@@ -399,8 +398,7 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._many_at_once(text, jsonb, uuid[], boolean, text) is 'Does the work of the verbs with _many, but for redrive_many().';
-
+-- Applies a verb to the oldest tasks that match a filter, and counts the rest.
 create or replace function rdq._batch_at_once(verb text, action text, filter jsonb, options jsonb, status text default null)
 returns table (done bigint, remaining bigint, blocking bigint, groups jsonb)
 language plpgsql
@@ -441,5 +439,3 @@ exception when lock_not_available then
   perform rdq._refuse_busy('a task that matches, or its history');
 end
 $$;
-
-comment on function rdq._batch_at_once(text, text, jsonb, jsonb, text) is 'Applies a verb to the oldest tasks that match a filter, and counts the rest.';

@@ -243,6 +243,7 @@ comment on function rdq.start_purge(text, text, text, text, text, text, timestam
 
 Does what `rdq.dlq_purge` does, with parameters for the options, and for the filter except `lane` and `message`.';
 
+-- Reads the options of a released call, with their defaults. Refuses (RD002) a key that is not known.
 create or replace function rdq._released_options(options jsonb, known text[]) returns jsonb
 language plpgsql stable
 as $$
@@ -259,8 +260,7 @@ begin
 end
 $$;
 
-comment on function rdq._released_options(jsonb, text[]) is 'Reads the options of a released call, with their defaults. Refuses (RD002) a key that is not known.';
-
+-- Gives a run the window that canary, fail_fast, halt_at and halt_min describe. Refuses (RD002) invalid ones.
 create or replace function rdq._with_released_guard(run rdq.run, options jsonb) returns rdq.run
 language plpgsql immutable
 as $$
@@ -295,9 +295,7 @@ begin
 end
 $$;
 
-comment on function rdq._with_released_guard(rdq.run, jsonb) is
-'Gives a run the window that canary, fail_fast, halt_at and halt_min describe. Refuses (RD002) invalid ones.';
-
+-- Refuses (RD004) another number of dead letters than the option expected, if that is given.
 create or replace function rdq._check_expected(matched bigint, options jsonb) returns void
 language plpgsql immutable
 as $$
@@ -309,5 +307,3 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._check_expected(bigint, jsonb) is 'Refuses (RD004) another number of dead letters than the option expected, if that is given.';

@@ -7,6 +7,7 @@
 -- not know whether its commit succeeded can repeat the submit. The same id with another handler or payload is refused,
 -- because that work would be lost.
 
+-- Stores tasks of one queue whose ids are new, and that have neither a dedupe key nor a failure. Returns their ids in order.
 create or replace function rdq._insert_new(tasks rdq._submission[], notify boolean) returns uuid[]
 language plpgsql
 set enable_seqscan = off
@@ -52,9 +53,8 @@ begin
 end
 $$;
 
-comment on function rdq._insert_new(rdq._submission[], boolean) is
-'Stores tasks of one queue whose ids are new, and that have neither a dedupe key nor a failure. Returns their ids in order.';
-
+-- Admits a batch. One that takes the first dedupe keys of its transaction begins again if PostgreSQL finds it in a deadlock, as
+-- with a producer that submits the same keys one by one.
 create or replace function rdq._admit_batch(tasks rdq._submission[], run_ats timestamptz[], errors jsonb[])
 returns table (task_id uuid, outcome text)
 language plpgsql
@@ -83,10 +83,8 @@ begin
 end
 $$;
 
-comment on function rdq._admit_batch(rdq._submission[], timestamptz[], jsonb[]) is
-'Admits a batch. One that takes the first dedupe keys of its transaction begins again if PostgreSQL finds it in a deadlock, as with
-a producer that submits the same keys one by one.';
-
+-- Stores new tasks, each with its first ticket, or with the submitted failure as attempt 1. Returns for each the id
+-- of the task that represents it, which is its own or that of an existing task, and the outcome as hand_over() does.
 create or replace function rdq._admit(
   tasks rdq._submission[],
   run_ats timestamptz[],
@@ -192,10 +190,9 @@ begin
 end
 $$;
 
-comment on function rdq._admit(rdq._submission[], timestamptz[], jsonb[], boolean) is
-'Stores new tasks, each with its first ticket, or with the submitted failure as attempt 1. Returns for each the id
-of the task that represents it, which is its own or that of an existing task, and the outcome as hand_over() does.';
-
+-- Records errors[number] as attempt 1 of new tasks of one queue, and schedules or buries them. taken_keys are the tasks that
+-- have just taken a dedupe key. _conclude() cannot do this: it reads each task and its history, which would make serializable
+-- submits abort each other.
 create or replace function rdq._fail_submitted(tickets rdq._ticket[], handlers text[], numbers integer[], errors jsonb[], taken_keys uuid[])
 returns void
 language plpgsql
@@ -282,11 +279,9 @@ begin
 end
 $$;
 
-comment on function rdq._fail_submitted(rdq._ticket[], text[], integer[], jsonb[], uuid[]) is
-'Records errors[number] as attempt 1 of new tasks of one queue, and schedules or buries them. taken_keys are the tasks that
-have just taken a dedupe key. _conclude() cannot do this: it reads each task and its history, which would make serializable
-submits abort each other.';
-
+-- After a submit that found existing tasks: returns the places of those whose existing task has gone since, so that
+-- they are submitted again. Refuses (RD005, RD011) an id that belongs to other work. places are those of the tasks in
+-- their batch, if they came in one.
 create or replace function rdq._known_no_more(tasks rdq._submission[], ids uuid[], taken_keys uuid[], fresh bigint[], places bigint[])
 returns bigint[]
 language plpgsql
@@ -336,11 +331,7 @@ begin
 end
 $$;
 
-comment on function rdq._known_no_more(rdq._submission[], uuid[], uuid[], bigint[], bigint[]) is
-'After a submit that found existing tasks: returns the places of those whose existing task has gone since, so that
-they are submitted again. Refuses (RD005, RD011) an id that belongs to other work. places are those of the tasks in
-their batch, if they came in one.';
-
+-- Refuses an id that belongs to a task of another queue (RD005), or to one with another handler or payload (RD011).
 create or replace function rdq._refuse_id(task_id uuid, other_queue text, difference text, index bigint) returns void
 language plpgsql
 as $$
@@ -361,9 +352,8 @@ begin
 end
 $$;
 
-comment on function rdq._refuse_id(uuid, text, text, bigint) is
-'Refuses an id that belongs to a task of another queue (RD005), or to one with another handler or payload (RD011).';
-
+-- Makes the commit of this transaction wait until the synchronous standbys have all that it has seen. Call it before you
+-- answer that something is stored already.
 create or replace function rdq._await_standby() returns void
 language plpgsql
 as $$
@@ -384,7 +374,3 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._await_standby() is
-'Makes the commit of this transaction wait until the synchronous standbys have all that it has seen. Call it before you
-answer that something is stored already.';

@@ -1,5 +1,6 @@
 -- Ahead: due times that were computed while the database's clock was ahead. upkeep/clock.sql finds all such times in a queue.
 
+-- Returns when a ticket was written, if that is after future. Returns null otherwise, and if it waits only for its run_at.
 create or replace function rdq._scheduled_ahead(ticket rdq.due, future timestamptz) returns timestamptz
 language plpgsql stable
 set enable_seqscan = off
@@ -38,9 +39,7 @@ begin
 end
 $$;
 
-comment on function rdq._scheduled_ahead(rdq.due, timestamptz) is
-'Returns when a ticket was written, if that is after future. Returns null otherwise, and if it waits only for its run_at.';
-
+-- Makes tasks that were scheduled in the future due now, or at their run_at, and returns their tickets. Skips locked ones.
 create or replace function rdq._correct_due_times(task_ids uuid[]) returns rdq._ticket[]
 language plpgsql
 set enable_seqscan = off
@@ -72,6 +71,3 @@ begin
   return coalesce(tickets, '{}');
 end
 $$;
-
-comment on function rdq._correct_due_times(uuid[]) is
-'Makes tasks that were scheduled in the future due now, or at their run_at, and returns their tickets. Skips locked ones.';

@@ -6,6 +6,8 @@
 -- The task gets a new ticket and is due again half a second later; one of many suspects waits longer. That is no attempt,
 -- and needs nobody to wake it. These functions run with the settings of claim().
 
+-- Returns those tasks of a claim that must not start now on this worker. It writes their new tickets, or leaves them to
+-- _bury_unfit(). Each of them has vanished at its last attempt or has a dedupe key: the claim relies on that.
 create or replace function rdq._keep_apart(tickets rdq.due[], runner text, queues text[], moment timestamptz) returns uuid[]
 language plpgsql
 as $$
@@ -86,10 +88,7 @@ begin
 end
 $$;
 
-comment on function rdq._keep_apart(rdq.due[], text, text[], timestamptz) is
-'Returns those tasks of a claim that must not start now on this worker. It writes their new tickets, or leaves them to _bury_unfit().
-Each of them has vanished at its last attempt or has a dedupe key: the claim relies on that.';
-
+-- Keeps the holders of a key that this claim has not taken waiting until it commits. Returns false if one runs, or is being taken.
 create or replace function rdq._lock_other_holders(ticket rdq.due, key_hash bytea) returns boolean
 language plpgsql
 as $$
@@ -119,9 +118,7 @@ begin
 end
 $$;
 
-comment on function rdq._lock_other_holders(rdq.due, bytea) is
-'Keeps the holders of a key that this claim has not taken waiting until it commits. Returns false if one runs, or is being taken.';
-
+-- Returns a task with the dedupe key of this one whose handler outlives its attempt. Under "waiting", that may be the task itself.
 create or replace function rdq._stopping_with_key(task_id uuid) returns uuid
 language plpgsql stable
 as $$
@@ -136,6 +133,3 @@ begin
   );
 end
 $$;
-
-comment on function rdq._stopping_with_key(uuid) is
-'Returns a task with the dedupe key of this one whose handler outlives its attempt. Under "waiting", that may be the task itself.';

@@ -2,6 +2,7 @@
 --
 -- A restore, an import, a revert and the end of an extra attempt write rdq.dead too, but their tasks have died before.
 
+-- Returns the ticket of a new dead letter. _bury() adds the rest.
 create or replace function rdq._death(task_id uuid, queue text, life integer, reason text) returns rdq.dead
 language plpgsql immutable
 as $$
@@ -16,9 +17,10 @@ begin
 end
 $$;
 
-comment on function rdq._death(uuid, text, integer, text) is
-'Returns the ticket of a new dead letter. _bury() adds the rest.';
-
+-- Makes tasks dead letters, as of now unless they have a dead_at. The caller has taken their tickets. A death that has
+-- a fingerprint also has its handler, lane and error, and no dedupe key; for the others, these are looked up. Releases their
+-- keys, submits their events, and announces the deaths if the queue's notify is on (NOTIFY rdq_dead, with queue, handler,
+-- reason, count and one task_id as JSON). Deaths whose blocks is false are those of a withdrawal, and nobody is told of them.
 create or replace function rdq._bury(deaths rdq.dead[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -149,12 +151,7 @@ begin
 end
 $$;
 
-comment on function rdq._bury(rdq.dead[]) is
-'Makes tasks dead letters, as of now unless they have a dead_at. The caller has taken their tickets. A death that has
-a fingerprint also has its handler, lane and error, and no dedupe key; for the others, these are looked up. Releases their
-keys, submits their events, and announces the deaths if the queue''s notify is on (NOTIFY rdq_dead, with queue, handler,
-reason, count and one task_id as JSON). Deaths whose blocks is false are those of a withdrawal, and nobody is told of them.';
-
+-- Returns the counts of one cause in one queue that have a death at or after a time.
 create or replace function rdq._counts_of_cause(queue text, fingerprint text, since_at timestamptz)
 returns setof rdq.death_count
 language sql stable
@@ -171,11 +168,7 @@ as $$
   ) c
 $$;
 
-comment on function rdq._counts_of_cause(text, text, timestamptz) is
-'Returns the counts of one cause in one queue that have a death at or after a time.';
-
+-- Returns the time before which counts of deaths are deleted.
 create or replace function rdq._deaths_kept_since() returns timestamptz
 language sql stable
 return rdq._now() - interval '90 days';
-
-comment on function rdq._deaths_kept_since() is 'Returns the time before which counts of deaths are deleted.';

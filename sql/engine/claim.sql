@@ -269,6 +269,8 @@ next one: another session has locked the task, or the queue has reached its `max
 
 Errors: RD001, RD002, RD007.';
 
+-- Returns the queues that the caller named, or all in which it has the capability. Refuses unknown queues (RD001)
+-- and those in which the caller may not act (RD007).
 create or replace function rdq._chosen_queues(queues text[], capability text default 'worker') returns text[]
 language plpgsql
 set enable_seqscan = off
@@ -307,10 +309,8 @@ begin
 end
 $$;
 
-comment on function rdq._chosen_queues(text[], text) is
-'Returns the queues that the caller named, or all in which it has the capability. Refuses unknown queues (RD001)
-and those in which the caller may not act (RD007).';
-
+-- Buries the tasks of a claim that got no lease and were not put back: their deadline has passed or their budget is used up.
+-- A dead letter that was out for an extra attempt is as it was.
 create or replace function rdq._bury_unfit(tickets rdq.due[], moment timestamptz) returns void
 language plpgsql
 -- Runs with the settings of claim().
@@ -328,10 +328,8 @@ begin
 end
 $$;
 
-comment on function rdq._bury_unfit(rdq.due[], timestamptz) is
-'Buries the tasks of a claim that got no lease and were not put back: their deadline has passed or their budget is used up.
-A dead letter that was out for an extra attempt is as it was.';
-
+-- Returns the queues to claim from. Refuses (RD001, RD002, RD007, RD009) invalid arguments, unknown or forbidden queues,
+-- and a claim that arrives too late.
 create or replace function rdq._check_claim(
   queues text[],
   runner text,
@@ -359,10 +357,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_claim(text[], text, integer, interval, text, timestamptz, integer) is
-'Returns the queues to claim from. Refuses (RD001, RD002, RD007, RD009) invalid arguments, unknown or forbidden queues,
-and a claim that arrives too late.';
-
+-- Refuses (RD002) a runner name or code version that cannot be stored.
 create or replace function rdq._check_worker(runner text, code_version text) returns void
 language plpgsql immutable
 as $$
@@ -380,12 +375,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_worker(text, text) is
-'Refuses (RD002) a runner name or code version that cannot be stored.';
-
+-- Tells whether a runner name and a code version can be stored; null for a null name.
 create or replace function rdq._is_worker(runner text, code_version text) returns boolean
 language sql immutable
 return length(runner) between 1 and 240 and length(coalesce(code_version, '')) <= 240;
-
-comment on function rdq._is_worker(text, text) is
-'Tells whether a runner name and a code version can be stored; null for a null name.';

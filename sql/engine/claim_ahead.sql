@@ -172,6 +172,7 @@ whose queue is paused: the channel `rdq_pause` announces the name of such a queu
 
 Errors: RD001, RD002, RD007, RD009, 55P03.';
 
+-- Tells whether the settings of a queue let its tasks wait in a worker.
 create or replace function rdq._queue_lets_wait(settings rdq.queue) returns boolean
 language sql immutable
 -- A task that waits would take the place of one that runs.
@@ -183,9 +184,7 @@ return settings.max_running is null
   -- A task that is given back still has a free release for a shutdown.
   and settings.max_releases >= 2;
 
-comment on function rdq._queue_lets_wait(rdq.queue) is
-'Tells whether the settings of a queue let its tasks wait in a worker.';
-
+-- Tells whether a task without a lane may wait in a worker. attempts_left includes the one that it is claimed for.
 create or replace function rdq._task_may_wait(
   has_deadline boolean, has_key boolean, is_redriven boolean, attempts_left bigint, releases bigint, vanished bigint
 ) returns boolean
@@ -200,6 +199,3 @@ return not has_deadline
   and attempts_left >= 3
   -- It is given back at most once, and never vanishes twice in a row without having started.
   and releases = 0 and vanished = 0;
-
-comment on function rdq._task_may_wait(boolean, boolean, boolean, bigint, bigint, bigint) is
-'Tells whether a task without a lane may wait in a worker. attempts_left includes the one that it is claimed for.';

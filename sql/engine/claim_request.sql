@@ -36,6 +36,7 @@ If the claim has been replayed, it does nothing, because the worker may have rec
 
 Errors: RD002, RD007, 55P03.';
 
+-- Returns the key of a request of the calling role. Refuses (RD002) an invalid runner or request_id.
 create or replace function rdq._request_key(runner text, request_id text) returns bytea
 language plpgsql stable
 as $$
@@ -51,9 +52,7 @@ begin
 end
 $$;
 
-comment on function rdq._request_key(text, text) is
-'Returns the key of a request of the calling role. Refuses (RD002) an invalid runner or request_id.';
-
+-- Waits up to a second for a concurrent claim with the same key, so that its answer can be replayed.
 create or replace function rdq._await_request(key bytea) returns void
 language plpgsql
 set lock_timeout = '1s'
@@ -67,9 +66,7 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._await_request(bytea) is
-'Waits up to a second for a concurrent claim with the same key, so that its answer can be replayed.';
-
+-- Returns the leases of a claim that still exist, even if they have expired.
 create or replace function rdq._leases_of(request rdq.claim_request)
 returns table (lease rdq.lease, due_at timestamptz)
 language sql stable
@@ -80,15 +77,13 @@ as $$
   cross join lateral (select l as lease from rdq.lease l where l.task_id = g.task_id and l.claim_token = g.claim_token limit 1) l
 $$;
 
-comment on function rdq._leases_of(rdq.claim_request) is 'Returns the leases of a claim that still exist, even if they have expired.';
-
+-- Tells whether a lease has not expired, and the caller may still work in its queue.
 create or replace function rdq._may_replay(lease rdq.lease) returns boolean
 language sql volatile
 return lease.expires_at > clock_timestamp() and rdq._permitted(lease.queue, rdq._queue_patterns('worker'));
 
-comment on function rdq._may_replay(rdq.lease) is
-'Tells whether a lease has not expired, and the caller may still work in its queue.';
-
+-- Returns the tasks of an earlier claim that the caller still holds, as claim() does. If there are any, the claim can no
+-- longer be abandoned.
 create or replace function rdq._replay_claim(key bytea)
 returns table (
   task_id uuid, claim_token uuid, queue text, handler text, handler_version text, payload bytea, content_type text,
@@ -123,10 +118,7 @@ begin
 end
 $$;
 
-comment on function rdq._replay_claim(bytea) is
-'Returns the tasks of an earlier claim that the caller still holds, as claim() does. If there are any, the claim can no
-longer be abandoned.';
-
+-- Records the leases that a claim has written for these tickets. Refuses (40001) the second of two concurrent claims.
 create or replace function rdq._remember_claim(key bytea, tickets rdq.due[]) returns void
 language plpgsql
 -- Runs with the settings of claim().
@@ -147,9 +139,7 @@ begin
 end
 $$;
 
-comment on function rdq._remember_claim(bytea, rdq.due[]) is
-'Records the leases that a claim has written for these tickets. Refuses (40001) the second of two concurrent claims.';
-
+-- Deletes the requests whose leases have all ended. Looks at each request once a minute.
 create or replace function rdq._forget_claims(most integer, queues text[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -181,6 +171,3 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._forget_claims(integer, text[]) is
-'Deletes the requests whose leases have all ended. Looks at each request once a minute.';

@@ -2,6 +2,7 @@
 --
 -- The caller has taken the tickets. A task that succeeded gets no other; any other gets exactly one, due or dead.
 
+-- Ends tasks that succeeded: records the attempts. The caller has taken the leases.
 create or replace function rdq._record_successes(leases rdq.lease[], finished_at timestamptz) returns void
 language plpgsql
 set enable_seqscan = off
@@ -54,9 +55,8 @@ begin
 end
 $$;
 
-comment on function rdq._record_successes(rdq.lease[], timestamptz) is
-'Ends tasks that succeeded: records the attempts. The caller has taken the leases.';
-
+-- Ends attempts that did not succeed: records each, decides what happens to its task, and writes the next ticket.
+-- The caller has taken the tickets. failures are as a worker reports them; one with only a message explains a release.
 create or replace function rdq._conclude(endings rdq._ending[], failures jsonb[], forced_reason text default null)
 returns table (task_id uuid, status text, next_attempt_at timestamptz, dead_reason text, error_class text)
 language plpgsql
@@ -199,10 +199,7 @@ begin
 end
 $$;
 
-comment on function rdq._conclude(rdq._ending[], jsonb[], text) is
-'Ends attempts that did not succeed: records each, decides what happens to its task, and writes the next ticket.
-The caller has taken the tickets. failures are as a worker reports them; one with only a message explains a release.';
-
+-- Returns how the attempt of a lease has ended, for _conclude().
 create or replace function rdq._end_of(
   lease rdq.lease,
   outcome text,
@@ -217,9 +214,8 @@ return row(
   outcome, finished_at, failure_no, not_before, claim_token
 )::rdq._ending;
 
-comment on function rdq._end_of(rdq.lease, text, timestamptz, bigint, timestamptz, uuid) is
-'Returns how the attempt of a lease has ended, for _conclude().';
-
+-- Records how redriven tasks ended, for the runs that sent them. The caller has taken the tickets, so
+-- nobody else writes these rows.
 create or replace function rdq._end_redriven(task_ids uuid[], lives integer[], outcomes text[]) returns void
 language plpgsql
 -- Runs with the settings of _record_successes() and _bury().
@@ -240,7 +236,3 @@ begin
   where r.ctid = o.row;
 end
 $$;
-
-comment on function rdq._end_redriven(uuid[], integer[], text[]) is
-'Records how redriven tasks ended, for the runs that sent them. The caller has taken the tickets, so
-nobody else writes these rows.';

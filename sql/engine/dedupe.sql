@@ -11,24 +11,22 @@
 -- A join leaves no trace, so a task may have been given new work at any time until it died. Its letter is therefore superseded
 -- only by a newer task that started after that death. The newest task of a key is superseded only by a withdrawal.
 
+-- Returns the hash of a dedupe key.
 create or replace function rdq._key_hash(dedupe_key text) returns bytea
 language sql stable
 return sha256(convert_to(dedupe_key, 'UTF8'));
 
-comment on function rdq._key_hash(text) is 'Returns the hash of a dedupe key.';
-
+-- Returns how the rows of _give_keys() begin for all holders in one lane.
 create or replace function rdq._key_in_lane(key_hash bytea, lane_id uuid) returns bytea
 language sql immutable
 return key_hash || coalesce(substr(uuid_send(lane_id), 1, 8), int8send(0));
 
-comment on function rdq._key_in_lane(bytea, uuid) is 'Returns how the rows of _give_keys() begin for all holders in one lane.';
-
+-- Returns an upper bound for each key_hash that has a prefix.
 create or replace function rdq._past(prefix bytea) returns bytea
 language sql immutable
 return prefix || decode(repeat('ff', 32), 'hex');
 
-comment on function rdq._past(bytea) is 'Returns an upper bound for each key_hash that has a prefix.';
-
+-- Returns the rows of the live tasks that hold a dedupe key.
 create or replace function rdq._holders(queue text, key_hash bytea) returns setof rdq.dedupe
 language sql stable
 -- Inlined into its callers. Reads dedupe_pkey.
@@ -38,8 +36,7 @@ as $$
   where d.queue = _holders.queue collate "C" and d.key_hash between _holders.key_hash and rdq._past(_holders.key_hash)
 $$;
 
-comment on function rdq._holders(text, bytea) is 'Returns the rows of the live tasks that hold a dedupe key.';
-
+-- Makes stored tasks holders of their dedupe keys, beside any others.
 create or replace function rdq._give_keys(task_ids uuid[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -55,8 +52,7 @@ begin
 end
 $$;
 
-comment on function rdq._give_keys(uuid[]) is 'Makes stored tasks holders of their dedupe keys, beside any others.';
-
+-- Releases the dedupe keys of these tasks.
 create or replace function rdq._free_keys(task_ids uuid[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -67,8 +63,8 @@ begin
 end
 $$;
 
-comment on function rdq._free_keys(uuid[]) is 'Releases the dedupe keys of these tasks.';
-
+-- Releases the keys of tasks that have succeeded or died. A queue that recovers records when they last started, because the
+-- tasks may soon be deleted.
 create or replace function rdq._end_keys(task_ids uuid[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -89,10 +85,7 @@ begin
 end
 $$;
 
-comment on function rdq._end_keys(uuid[]) is
-'Releases the keys of tasks that have succeeded or died. A queue that recovers records when they last started, because the tasks may
-soon be deleted.';
-
+-- Returns when a task last started, or no row if it never has. An attempt that its producer made counts as of the submit.
 create or replace function rdq._last_start(task_id uuid, created_at timestamptz) returns setof timestamptz
 language sql stable
 -- Inlined. Reads attempt_pkey backwards.
@@ -104,17 +97,15 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._last_start(uuid, timestamptz) is
-'Returns when a task last started, or no row if it never has. An attempt that its producer made counts as of the submit.';
-
+-- Tells whether a task that dies for this reason takes the place of older letters of its key. It does if its own attempt has
+-- ended it: recovery then sends it instead, or it was rejected or may have had its effect, which an older payload must not
+-- undo.
 create or replace function rdq._may_supersede(dead_reason text) returns boolean
 language sql immutable
 return dead_reason not in ('CANCELLED', 'DEADLINE', 'UNROUTABLE', 'BEHIND');
 
-comment on function rdq._may_supersede(text) is
-'Tells whether a task that dies for this reason takes the place of older letters of its key. It does if its own attempt has ended it:
-recovery then sends it instead, or it was rejected or may have had its effect, which an older payload must not undo.';
-
+-- Tells whether a newer task of the same key has started after the death of a letter, and has ended, in a queue that recovers.
+-- A withdrawal of the key counts as such a task.
 create or replace function rdq._is_superseded(task_id uuid) returns boolean
 language plpgsql stable
 -- Runs with the settings of its callers. Reads key_end_by_key.
@@ -129,10 +120,7 @@ begin
 end
 $$;
 
-comment on function rdq._is_superseded(uuid) is
-'Tells whether a newer task of the same key has started after the death of a letter, and has ended, in a queue that recovers.
-A withdrawal of the key counts as such a task.';
-
+-- Returns when a letter died, also if it is archived or out for an extra attempt; null for any other task.
 create or replace function rdq._died_at(letter_id uuid) returns timestamptz
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -147,8 +135,8 @@ begin
 end
 $$;
 
-comment on function rdq._died_at(uuid) is 'Returns when a letter died, also if it is archived or out for an extra attempt; null for any other task.';
-
+-- Returns those tasks that must not become live, because a holder of their key, or an earlier one among them, does their work.
+-- A letter that its strict lane waits for is never among them: the holder may be waiting behind it.
 create or replace function rdq._duplicates(task_ids uuid[], to_queue text default null) returns uuid[]
 language plpgsql
 set enable_seqscan = off
@@ -172,10 +160,7 @@ begin
 end
 $$;
 
-comment on function rdq._duplicates(uuid[], text) is
-'Returns those tasks that must not become live, because a holder of their key, or an earlier one among them, does their work.
-A letter that its strict lane waits for is never among them: the holder may be waiting behind it.';
-
+-- Tells whether a holder of a key can do the work of another task.
 create or replace function rdq._is_key_held(queue text, key_hash bytea) returns boolean
 language plpgsql stable
 set enable_seqscan = off
@@ -189,8 +174,7 @@ begin
 end
 $$;
 
-comment on function rdq._is_key_held(text, bytea) is 'Tells whether a holder of a key can do the work of another task.';
-
+-- Tells whether work may be left to a holder: not if it can never run again, or is a dead letter that has only an extra attempt.
 create or replace function rdq._takes_work(holder uuid) returns boolean
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -212,9 +196,7 @@ begin
 end
 $$;
 
-comment on function rdq._takes_work(uuid) is
-'Tells whether work may be left to a holder: not if it can never run again, or is a dead letter that has only an extra attempt.';
-
+-- Tells whether a claim would bury a task, for its deadline or its budget.
 create or replace function rdq._is_unfit(ticket rdq.due, moment timestamptz) returns boolean
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -231,5 +213,3 @@ begin
   );
 end
 $$;
-
-comment on function rdq._is_unfit(rdq.due, timestamptz) is 'Tells whether a claim would bury a task, for its deadline or its budget.';

@@ -2,18 +2,17 @@
 --
 -- A queue has one pause_reason. A drain and an operator may both pause it, and neither may end the pause of the other.
 
+-- Returns the pause_reason by which a drain knows its own pauses.
 create or replace function rdq._drain_reason(node text) returns text
 language sql immutable
 return 'tasks are being moved; do not resume, but finish with: rdq-runner cluster drain ' || node;
 
-comment on function rdq._drain_reason(text) is 'Returns the pause_reason by which a drain knows its own pauses.';
-
+-- Returns the _drain_reason() in a pause_reason; null if no drain has paused the queue.
 create or replace function rdq._drain_of(pause_reason text) returns text
 language sql immutable
 return case when starts_with(pause_reason, rdq._drain_reason('')) then split_part(pause_reason, '  # also paused: ', 1) end;
 
-comment on function rdq._drain_of(text) is 'Returns the _drain_reason() in a pause_reason; null if no drain has paused the queue.';
-
+-- Returns why an operator has paused a queue, which may be empty; null if none has.
 create or replace function rdq._own_pause(queue rdq.queue) returns text
 language sql immutable
 return case
@@ -21,8 +20,8 @@ return case
   when queue.paused_at is not null then coalesce(queue.pause_reason, '')
 end;
 
-comment on function rdq._own_pause(rdq.queue) is 'Returns why an operator has paused a queue, which may be empty; null if none has.';
-
+-- Returns a queue after a pause or resume, in which the pauses of a drain and of an operator do not replace each other.
+-- Refuses (RD004) to resume during a drain, except with the reason that the drain gives at its end.
 create or replace function rdq._keep_drain(before rdq.queue, after rdq.queue, reason text) returns rdq.queue
 language plpgsql stable
 as $$
@@ -46,7 +45,3 @@ begin
   return after;
 end
 $$;
-
-comment on function rdq._keep_drain(rdq.queue, rdq.queue, text) is
-'Returns a queue after a pause or resume, in which the pauses of a drain and of an operator do not replace each other.
-Refuses (RD004) to resume during a drain, except with the reason that the drain gives at its end.';

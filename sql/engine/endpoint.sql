@@ -147,12 +147,12 @@ comment on function rdq.callbacks(text[]) is
 'Returns the HTTP endpoints of the queues, as `rdq.callbacks_by_protocol` does. A runner that knows only HTTP thus releases
 the tasks of other endpoints, instead of failing them. Errors: RD001, RD002, RD007.';
 
+-- Returns the protocol of an endpoint: http or grpc.
 create or replace function rdq._protocol(url text) returns text
 language sql immutable
 return case when url collate "C" ~ '^grpcs?:' then 'grpc' else 'http' end;
 
-comment on function rdq._protocol(text) is 'Returns the protocol of an endpoint: http or grpc.';
-
+-- Returns an endpoint for the audit, with the names of its header fields but without their values; null for null.
 create or replace function rdq._audited_endpoint(endpoint rdq.endpoint, was rdq.endpoint default null) returns jsonb
 language sql immutable
 set intervalstyle = 'postgres'
@@ -166,9 +166,7 @@ return case when endpoint.queue is not null then to_jsonb(endpoint) || jsonb_bui
   from jsonb_each_text(endpoint.headers) as field (name, value)
 )) end;
 
-comment on function rdq._audited_endpoint(rdq.endpoint, rdq.endpoint) is
-'Returns an endpoint for the audit, with the names of its header fields but without their values; null for null.';
-
+-- Refuses (RD002) an endpoint with an invalid URL, timeout, header, secret or rule.
 create or replace function rdq._check_endpoint(url text, timeout interval, headers jsonb, secret text, response_rules jsonb)
 returns void
 language plpgsql immutable
@@ -225,9 +223,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_endpoint(text, interval, jsonb, text, jsonb) is
-'Refuses (RD002) an endpoint with an invalid URL, timeout, header, secret or rule.';
-
+-- Tells whether a value is an object of header fields that an endpoint may have.
 create or replace function rdq._are_header_fields(headers jsonb) returns boolean
 language sql immutable
 -- Names are tokens (RFC 9110, section 5.6.2); values are visible ASCII characters, spaces and tabs (section 5.5).
@@ -240,9 +236,7 @@ return coalesce(pg_column_size(headers) <= 65536 and jsonb_typeof(headers) = 'ob
     or lower(field.name collate "C") ~ '^(content-type|content-length|host|idempotency-key|transfer-encoding|connection|webhook-.*|rdq-.*)$'
 ), false);
 
-comment on function rdq._are_header_fields(jsonb) is
-'Tells whether a value is an object of header fields that an endpoint may have.';
-
+-- Tells whether a value is a valid array of response rules.
 create or replace function rdq._are_response_rules(rules jsonb) returns boolean
 language sql immutable
 return coalesce(pg_column_size(rules) <= 16384 and jsonb_typeof(rules) = 'array' and not exists (
@@ -255,5 +249,3 @@ return coalesce(pg_column_size(rules) <= 16384 and jsonb_typeof(rules) = 'array'
     or coalesce(rule.content ->> 'class', '') not in ('SUCCEEDED', 'TRANSIENT', 'PERMANENT', 'AMBIGUOUS')
     or rule.content - '{status,class}'::text[] <> '{}'
 ), false);
-
-comment on function rdq._are_response_rules(jsonb) is 'Tells whether a value is a valid array of response rules.';

@@ -11,6 +11,7 @@
 --
 -- An event task has the header rdq.event, which no producer can set. Its death is no event.
 
+-- Submits the events of tasks that _bury() has just buried and counted.
 create or replace function rdq._tell_deaths(task_ids uuid[]) returns void
 language plpgsql
 -- Runs with the settings of _bury().
@@ -27,8 +28,7 @@ begin
 end
 $$;
 
-comment on function rdq._tell_deaths(uuid[]) is 'Submits the events of tasks that _bury() has just buried and counted.';
-
+-- Submits the event of a breaker that was closed, and has just opened.
 create or replace function rdq._tell_breaker(gate rdq.gate, reason text) returns void
 language plpgsql
 as $$
@@ -50,18 +50,15 @@ begin
 end
 $$;
 
-comment on function rdq._tell_breaker(rdq.gate, text) is 'Submits the event of a breaker that was closed, and has just opened.';
-
 -- What an event says
 
+-- Returns an event. Its url is a path of the console, which _submit_events() completes.
 create or replace function rdq._event(kind text, queue text, path text, text text, fields jsonb) returns jsonb
 language sql volatile
 -- The object is posted to chats as it is, so it has none of their other keys, such as type, channel or priority.
 return jsonb_build_object('kind', kind, 'at', clock_timestamp(), 'queue', queue, 'url', path, 'text', text) || fields;
 
-comment on function rdq._event(text, text, text, text, jsonb) is
-'Returns an event. Its url is a path of the console, which _submit_events() completes.';
-
+-- Shortens each URL in a text to its scheme and host. The rest may be a secret, as in the URL of a chat's webhook.
 create or replace function rdq._without_paths(content text) returns text
 language sql immutable strict
 return regexp_replace(
@@ -70,9 +67,7 @@ return regexp_replace(
   E'(url: /)\\S+', E'\\1', 'g'
 );
 
-comment on function rdq._without_paths(text) is
-'Shortens each URL in a text to its scheme and host. The rest may be a secret, as in the URL of a chat''s webhook.';
-
+-- Returns somebody's text on one line, in a form that Slack and Mattermost show without a mention, a link or markup.
 create or replace function rdq._quoted_for_chat(content text) returns text
 language plpgsql stable strict
 as $$
@@ -96,9 +91,7 @@ begin
 end
 $$;
 
-comment on function rdq._quoted_for_chat(text) is
-'Returns somebody''s text on one line, in a form that Slack and Mattermost show without a mention, a link or markup.';
-
+-- Returns an event that describes a dead letter, without payload, headers or stack.
 create or replace function rdq._death_event(kind text, letter rdq.dead) returns jsonb
 language plpgsql
 as $$
@@ -121,10 +114,9 @@ begin
 end
 $$;
 
-comment on function rdq._death_event(text, rdq.dead) is 'Returns an event that describes a dead letter, without payload, headers or stack.';
-
 -- How it reaches its target
 
+-- Submits events, or leaves them in the outbox if their target refuses them.
 create or replace function rdq._emit(hook rdq.event_target, events jsonb[]) returns void
 language plpgsql
 as $$
@@ -135,8 +127,8 @@ begin
 end
 $$;
 
-comment on function rdq._emit(rdq.event_target, jsonb[]) is 'Submits events, or leaves them in the outbox if their target refuses them.';
-
+-- Submits all of the events, or none. Returns null, or why it could not. It needs no right: _set_other_settings() has
+-- checked that of whoever chose the target.
 create or replace function rdq._submit_events(target jsonb, events jsonb[]) returns text
 language plpgsql
 set lock_timeout = '100ms'
@@ -180,10 +172,7 @@ exception when others then
 end
 $$;
 
-comment on function rdq._submit_events(jsonb, jsonb[]) is
-'Submits all of the events, or none. Returns null, or why it could not. It needs no right: _set_other_settings() has
-checked that of whoever chose the target.';
-
+-- Locks a setting if nobody else has it, and tells whether it did.
 create or replace function rdq._lock_hook(hook rdq.event_target) returns boolean
 language plpgsql
 as $$
@@ -200,8 +189,8 @@ exception when serialization_failure then
 end
 $$;
 
-comment on function rdq._lock_hook(rdq.event_target) is 'Locks a setting if nobody else has it, and tells whether it did.';
-
+-- Submits the oldest events that wait for a setting, one for each key, or discards them if the setting was removed. Does
+-- nothing if another transaction is doing so.
 create or replace function rdq._send_outbox(hook rdq.event_target, most integer) returns void
 language plpgsql
 set enable_seqscan = off
@@ -245,10 +234,8 @@ exception when serialization_failure then
 end
 $$;
 
-comment on function rdq._send_outbox(rdq.event_target, integer) is
-'Submits the oldest events that wait for a setting, one for each key, or discards them if the setting was removed. Does
-nothing if another transaction is doing so.';
-
+-- Submits up to max_events waiting events for each setting of the queues. Forgets the keys of sent events when the counts of
+-- their deaths are forgotten.
 create or replace function rdq._send_outboxes(max_events integer, queues text[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -276,12 +263,9 @@ begin
 end
 $$;
 
-comment on function rdq._send_outboxes(integer, text[]) is
-'Submits up to max_events waiting events for each setting of the queues. Forgets the keys of sent events when the counts of
-their deaths are forgotten.';
-
 -- The settings
 
+-- Tells whether a value is valid for on_dead or on_event.
 create or replace function rdq._is_event_target(value jsonb) returns boolean
 language sql immutable
 return case jsonb_typeof(value) when 'object' then coalesce(
@@ -292,5 +276,3 @@ return case jsonb_typeof(value) when 'object' then coalesce(
       and value ->> 'console_url' collate "C" ~ '^https?://[][A-Za-z0-9._:-]+(/[A-Za-z0-9._~%/-]*)?$'),
   false
 ) else false end;
-
-comment on function rdq._is_event_target(jsonb) is 'Tells whether a value is valid for on_dead or on_event.';

@@ -6,6 +6,7 @@
 --
 -- Nothing here waits for a tick or locks one of its rows.
 
+-- Returns the row of a task that is out for an extra attempt.
 create or replace function rdq._extra(task_id uuid, life integer) returns setof rdq.redriven
 language sql stable
 -- Inlined. "is true" leaves the planner only the primary key.
@@ -16,8 +17,7 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._extra(uuid, integer) is 'Returns the row of a task that is out for an extra attempt.';
-
+-- Tells whether a task is out for an extra attempt.
 create or replace function rdq._is_extra(task_id uuid, life integer) returns boolean
 language plpgsql stable
 -- Runs with the settings of claim(), which pays for this plan only if it finds a budget used up.
@@ -27,8 +27,7 @@ begin
 end
 $$;
 
-comment on function rdq._is_extra(uuid, integer) is 'Tells whether a task is out for an extra attempt.';
-
+-- Returns the dead letters that are out for an extra attempt, among task_ids unless that is null.
 create or replace function rdq._letters_out(task_ids uuid[]) returns setof rdq.dead
 language plpgsql stable rows 1
 set enable_seqscan = off
@@ -48,8 +47,7 @@ begin
 end
 $$;
 
-comment on function rdq._letters_out(uuid[]) is 'Returns the dead letters that are out for an extra attempt, among task_ids unless that is null.';
-
+-- Decides whether a task dies anew of an extra attempt, and why; null puts it back. letter is null for a task that was retrying.
 create or replace function rdq._verdict_of_extra(attempt rdq.attempt, letter rdq.dead, settings rdq.queue) returns text
 language plpgsql stable
 -- Runs with the settings of _conclude().
@@ -74,9 +72,7 @@ begin
 end
 $$;
 
-comment on function rdq._verdict_of_extra(rdq.attempt, rdq.dead, rdq.queue) is
-'Decides whether a task dies anew of an extra attempt, and why; null puts it back. letter is null for a task that was retrying.';
-
+-- Writes the next tickets of tasks whose extra attempts _conclude() has just recorded, and answers as that does.
 create or replace function rdq._end_extras(sent rdq.redriven[])
 returns table (task_id uuid, status text, next_attempt_at timestamptz, dead_reason text, error_class text)
 language plpgsql
@@ -109,9 +105,8 @@ begin
 end
 $$;
 
-comment on function rdq._end_extras(rdq.redriven[]) is
-'Writes the next tickets of tasks whose extra attempts _conclude() has just recorded, and answers as that does.';
-
+-- Puts tasks back as they were before recovery sent them. The caller has taken their tickets. The outcome is DEAD if the
+-- attempt has failed, and CANCELLED if it says nothing. A letter that was withdrawn in the meantime is cancelled.
 create or replace function rdq._return(sent rdq.redriven[], outcome text) returns void
 language plpgsql
 -- Runs with the settings of its callers.
@@ -162,19 +157,15 @@ begin
 end
 $$;
 
-comment on function rdq._return(rdq.redriven[], text) is
-'Puts tasks back as they were before recovery sent them. The caller has taken their tickets. The outcome is DEAD if the attempt has
-failed, and CANCELLED if it says nothing. A letter that was withdrawn in the meantime is cancelled.';
-
+-- Returns the deadline of a task that has no live ticket, from its last attempt. Without one in this life, it is that of the
+-- submit.
 create or replace function rdq._deadline(life integer, submitted timestamptz, last rdq.attempt) returns timestamptz
 language sql immutable
 -- Only the ticket has the deadline that a redrive has given, so the attempts of later lives repeat it. In the first life, they
 -- repeat the "expires" of work that its producer gave up, which binds recovery and no redrive.
 return case when life = 0 then least(last.life_deadline, submitted) when last.life = life then last.life_deadline else submitted end;
 
-comment on function rdq._deadline(integer, timestamptz, rdq.attempt) is
-'Returns the deadline of a task that has no live ticket, from its last attempt. Without one in this life, it is that of the submit.';
-
+-- Puts back those of the tasks that wait for an extra attempt, and returns their ids. Skips locked tickets.
 create or replace function rdq._recall(task_ids uuid[]) returns uuid[]
 language plpgsql
 set enable_seqscan = off
@@ -201,9 +192,7 @@ begin
 end
 $$;
 
-comment on function rdq._recall(uuid[]) is
-'Puts back those of the tasks that wait for an extra attempt, and returns their ids. Skips locked tickets.';
-
+-- Buries waiting tasks that will not run, as _bury() does. A dead letter that has waited for an extra attempt is put back instead.
 create or replace function rdq._bury_waiting(deaths rdq.dead[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -223,9 +212,7 @@ begin
 end
 $$;
 
-comment on function rdq._bury_waiting(rdq.dead[]) is
-'Buries waiting tasks that will not run, as _bury() does. A dead letter that has waited for an extra attempt is put back instead.';
-
+-- Returns the detail of an attempt as histories show it: an extra one is marked.
 create or replace function rdq._tagged_detail(detail jsonb, extra text) returns jsonb
 language sql stable
 return case when extra is null then detail else
@@ -233,12 +220,9 @@ return case when extra is null then detail else
   || jsonb_build_object('rdq_recovery', extra)
 end;
 
-comment on function rdq._tagged_detail(jsonb, text) is 'Returns the detail of an attempt as histories show it: an extra one is marked.';
-
+-- Tells whether a task is a dead letter that recovery has taken out for an extra attempt.
 create or replace function rdq._is_out(task_id uuid) returns boolean
 language sql stable
 return exists (
   select from rdq.redriven o where o.task_id = _is_out.task_id and o.outcome is null and o.recovery_id is not null and (o.letter).task_id is not null
 );
-
-comment on function rdq._is_out(uuid) is 'Tells whether a task is a dead letter that recovery has taken out for an extra attempt.';

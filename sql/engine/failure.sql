@@ -2,6 +2,8 @@
 --
 -- In an outage, hundreds of tasks fail alike. So each failure of a batch is read once, and each stack is stored once.
 
+-- Returns failures[number] for each number, as an attempt in the queue beside that number stores it. Stores the stacks, so the
+-- caller must insert these attempts in the same transaction.
 create or replace function rdq._store_failures(failures jsonb[], numbers integer[], queues text[], are_submitted boolean)
 returns rdq._failure[]
 language plpgsql
@@ -60,10 +62,7 @@ begin
 end
 $$;
 
-comment on function rdq._store_failures(jsonb[], integer[], text[], boolean) is
-'Returns failures[number] for each number, as an attempt in the queue beside that number stores it. Stores the stacks, so the
-caller must insert these attempts in the same transaction.';
-
+-- Returns one row with the class of a failure, and its texts cut to their limits.
 create or replace function rdq._read_failure(failure jsonb, queue text)
 returns table (error_class text, error_type text, message text, stack text, detail jsonb)
 language sql stable
@@ -90,9 +89,7 @@ as $$
   ) d (detail)
 $$;
 
-comment on function rdq._read_failure(jsonb, text) is
-'Returns one row with the class of a failure, and its texts cut to their limits.';
-
+-- Returns the own class of an error on which a producer has given up, if recovery may repeat that work; otherwise PERMANENT.
 create or replace function rdq._class_for_recovery(gave_up jsonb, queue text) returns text
 language sql stable
 as $$
@@ -101,9 +98,7 @@ as $$
   where f.error_class = 'TRANSIENT' or f.error_class = 'AMBIGUOUS' and gave_up -> 'retried' = 'true'
 $$;
 
-comment on function rdq._class_for_recovery(jsonb, text) is
-'Returns the own class of an error on which a producer has given up, if recovery may repeat that work; otherwise PERMANENT.';
-
+-- Tells whether the work of a submitted failure may have been done, in a queue that does not repeat such work unasked.
 create or replace function rdq._needs_a_person(error jsonb, queue text) returns boolean
 language plpgsql stable
 as $$
@@ -114,9 +109,7 @@ begin
 end
 $$;
 
-comment on function rdq._needs_a_person(jsonb, text) is
-'Tells whether the work of a submitted failure may have been done, in a queue that does not repeat such work unasked.';
-
+-- Returns the earliest time of the next attempt that a failure asks for, or null.
 create or replace function rdq._not_before(queue text, failure jsonb, give_up_at timestamptz, moment timestamptz)
 returns timestamptz
 language plpgsql
@@ -132,14 +125,9 @@ begin
 end
 $$;
 
-comment on function rdq._not_before(text, jsonb, timestamptz, timestamptz) is
-'Returns the earliest time of the next attempt that a failure asks for, or null.';
-
+-- Returns when a submitted failure happened: its "at", otherwise the moment. Refuses (RD002) an "at" that is not a
+-- time.
 create or replace function rdq._failed_at(error jsonb, moment timestamptz) returns timestamptz
 language sql stable
 -- The producer's clock may be ahead of the database's.
 return least(rdq._zoned_time('error.at', error ->> 'at'), moment);
-
-comment on function rdq._failed_at(jsonb, timestamptz) is
-'Returns when a submitted failure happened: its "at", otherwise the moment. Refuses (RD002) an "at" that is not a
-time.';

@@ -58,13 +58,12 @@ them when their handlers have ended. Until then, a heartbeat keeps the slot of a
 
 Errors: RD002.';
 
+-- Tells whether a lease has a permitted length. Null is permitted, and stands for the queue's setting.
 create or replace function rdq._is_lease(lease interval) returns boolean
 language sql immutable
 return lease is null or extract(epoch from lease) between 0.1 and 2592000;
 
-comment on function rdq._is_lease(interval) is
-'Tells whether a lease has a permitted length. Null is permitted, and stands for the queue''s setting.';
-
+-- Refuses (RD002) a lease that is too short or too long.
 create or replace function rdq._check_lease(lease interval) returns void
 language plpgsql immutable
 as $$
@@ -76,5 +75,3 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._check_lease(interval) is 'Refuses (RD002) a lease that is too short or too long.';

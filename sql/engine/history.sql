@@ -50,6 +50,7 @@ reported after it had lost its claim. A failed attempt that recovery has added h
 To read a long history in pages: `before` leaves out the attempt with this number and all later ones, and `max_rows`
 keeps only the last of the others. Errors: RD002, RD003.';
 
+-- Returns a task as it was submitted. Refuses (RD003) one that does not exist.
 create or replace function rdq._task(task_id uuid) returns rdq.task
 language plpgsql stable
 as $$
@@ -66,8 +67,7 @@ begin
 end
 $$;
 
-comment on function rdq._task(uuid) is 'Returns a task as it was submitted. Refuses (RD003) one that does not exist.';
-
+-- Returns a task as it was submitted, if the caller has the capability in its queue.
 create or replace function rdq._task(task_id uuid, capability text) returns rdq.task
 language plpgsql stable
 as $$
@@ -79,9 +79,8 @@ begin
 end
 $$;
 
-comment on function rdq._task(uuid, text) is
-'Returns a task as it was submitted, if the caller has the capability in its queue.';
-
+-- Refuses a caller that lacks the capability in the queue of a task; null is no such task. A caller that may see
+-- the queue is told that it may not act there (RD007), and any other that the task does not exist (RD003).
 create or replace function rdq._require_for_task(capability text, queue text, task_id uuid) returns void
 language plpgsql stable
 as $$
@@ -95,10 +94,7 @@ begin
 end
 $$;
 
-comment on function rdq._require_for_task(text, text, uuid) is
-'Refuses a caller that lacks the capability in the queue of a task; null is no such task. A caller that may see
-the queue is told that it may not act there (RD007), and any other that the task does not exist (RD003).';
-
+-- Refuses (RD003) a task that does not exist. The error is the same if the caller may not see the task.
 create or replace function rdq._refuse_unknown_task(task_id uuid) returns void
 language plpgsql
 as $$
@@ -109,9 +105,7 @@ begin
 end
 $$;
 
-comment on function rdq._refuse_unknown_task(uuid) is
-'Refuses (RD003) a task that does not exist. The error is the same if the caller may not see the task.';
-
+-- Returns the state of a task, which follows from the table that holds its ticket; null if the task does not exist.
 create or replace function rdq._status(task_id uuid) returns text
 language plpgsql volatile
 -- Volatile, so that it sees what the calling statement itself has changed.
@@ -126,9 +120,7 @@ begin
 end
 $$;
 
-comment on function rdq._status(uuid) is
-'Returns the state of a task, which follows from the table that holds its ticket; null if the task does not exist.';
-
+-- Returns the state of a task; null if it does not exist, or is in a queue in which the caller may not work.
 create or replace function rdq._status_for_worker(task_id uuid) returns text
 language sql volatile
 set enable_seqscan = off
@@ -139,9 +131,9 @@ return (
   where t.id = _status_for_worker.task_id and rdq._permitted(t.queue, rdq._queue_patterns('worker'))
 );
 
-comment on function rdq._status_for_worker(uuid) is
-'Returns the state of a task; null if it does not exist, or is in a queue in which the caller may not work.';
-
+-- Counts the attempts of a task since its last redrive, but for the extra ones of recovery: runs, releases, ambiguous failures,
+-- failures that climbed the ladder (rungs), and attempts that vanished in a row. Also returns the next attempt number and the
+-- first one of this life. If has_history is false, it does not read the history.
 create or replace function rdq._tally(task_id uuid, life integer, has_history boolean)
 returns table (
   next_no integer,
@@ -191,11 +183,7 @@ as $$
   ) n
 $$;
 
-comment on function rdq._tally(uuid, integer, boolean) is
-'Counts the attempts of a task since its last redrive, but for the extra ones of recovery: runs, releases, ambiguous failures, failures that climbed
-the ladder (rungs), and attempts that vanished in a row. Also returns the next attempt number and the first one of
-this life. If has_history is false, it does not read the history.';
-
+-- Returns a row of _tally() for each ticket: the next attempt number, the runs, the releases, and the expiries in a row.
 create or replace function rdq._tallies(tickets rdq.due[]) returns bigint[]
 language plpgsql stable
 -- Runs with the settings of claim().
@@ -209,9 +197,7 @@ begin
 end
 $$;
 
-comment on function rdq._tallies(rdq.due[]) is
-'Returns a row of _tally() for each ticket: the next attempt number, the runs, the releases, and the expiries in a row.';
-
+-- Stores the counts of tasks for _tally(). The caller has taken their tickets, and has recorded an attempt of this life.
 create or replace function rdq._save_tallies(task_ids uuid[], lives integer[]) returns void
 language plpgsql
 -- Runs with the settings of _conclude().
@@ -229,9 +215,8 @@ begin
 end
 $$;
 
-comment on function rdq._save_tallies(uuid[], integer[]) is
-'Stores the counts of tasks for _tally(). The caller has taken their tickets, and has recorded an attempt of this life.';
-
+-- Returns when a handler, or any, last succeeded in a lane or without one, between two times. is_unknown says that there were
+-- more than `most` attempts to read.
 create or replace function rdq._last_success(
   queue text, lane_id uuid, handler text, since timestamptz, until timestamptz, started_by timestamptz, most integer default 2000,
   out at timestamptz, out is_unknown boolean
@@ -266,7 +251,3 @@ begin
   is_unknown := is_unknown is true;
 end
 $$;
-
-comment on function rdq._last_success(text, uuid, text, timestamptz, timestamptz, timestamptz, integer) is
-'Returns when a handler, or any, last succeeded in a lane or without one, between two times. is_unknown says that there were more than
-`most` attempts to read.';

@@ -8,6 +8,8 @@
 --   live      the submit joins it all the same. Producers that find nothing to join compete for one row, and so get one task.
 --   waiting   the submit stores another task, under a row of its own. So it waits for nobody.
 
+-- Returns for each task of one queue the id of the task that it joins, otherwise its own id. Takes the keys that are free, and
+-- returns the ids for which it did.
 create or replace function rdq._join_by_key(
   tasks rdq._submission[],
   errors jsonb[],
@@ -53,10 +55,7 @@ begin
 end
 $$;
 
-comment on function rdq._join_by_key(rdq._submission[], jsonb[]) is
-'Returns for each task of one queue the id of the task that it joins, otherwise its own id. Takes the keys that are free, and
-returns the ids for which it did.';
-
+-- Joins a holder of a key, and returns its id. Otherwise makes taker a holder, unless that is null, and returns null.
 create or replace function rdq._join(queue text, key_hash bytea, taker uuid, only_waiting boolean) returns uuid
 language plpgsql
 set enable_seqscan = off
@@ -99,9 +98,7 @@ begin
 end
 $$;
 
-comment on function rdq._join(text, bytea, uuid, boolean) is
-'Joins a holder of a key, and returns its id. Otherwise makes taker a holder, unless that is null, and returns null.';
-
+-- Joins one of the holders of a key, and returns its id; null if none will do.
 create or replace function rdq._join_one(holders uuid[], only_waiting boolean) returns uuid
 language plpgsql
 -- Runs with the settings of _join().
@@ -151,8 +148,8 @@ begin
 end
 $$;
 
-comment on function rdq._join_one(uuid[], boolean) is 'Joins one of the holders of a key, and returns its id; null if none will do.';
-
+-- Tells whether a submit passes over a letter that a run has sent, because a revert would take the new work back with it. It
+-- does so where one more call is harmless: under "waiting", and in a queue that recovers.
 create or replace function rdq._refuses_joins(holder uuid, only_waiting boolean) returns boolean
 language plpgsql stable
 -- Runs with the settings of _join().
@@ -169,10 +166,8 @@ begin
 end
 $$;
 
-comment on function rdq._refuses_joins(uuid, boolean) is
-'Tells whether a submit passes over a letter that a run has sent, because a revert would take the new work back with it. It does so
-where one more call is harmless: under "waiting", and in a queue that recovers.';
-
+-- Keeps a waiting task from starting until this transaction has ended, by a lock on its ticket or on the task. Returns false if
+-- it cannot do so at once.
 create or replace function rdq._hold_back(holder uuid, by_ticket boolean, in_savepoint boolean) returns boolean
 language plpgsql
 -- Runs with the settings of _join().
@@ -191,10 +186,7 @@ begin
 end
 $$;
 
-comment on function rdq._hold_back(uuid, boolean, boolean) is
-'Keeps a waiting task from starting until this transaction has ended, by a lock on its ticket or on the task. Returns false if
-it cannot do so at once.';
-
+-- Calls _hold_back() for rows that may have changed since the snapshot.
 create or replace function rdq._hold_back_in_savepoint(holder uuid, by_ticket boolean) returns boolean
 language plpgsql
 -- "for key share" follows the newer versions of a row, and waits for their locks in spite of "skip locked".
@@ -207,8 +199,7 @@ exception when serialization_failure or lock_not_available then
 end
 $$;
 
-comment on function rdq._hold_back_in_savepoint(uuid, boolean) is 'Calls _hold_back() for rows that may have changed since the snapshot.';
-
+-- Lets _hold_back() know that these tasks start. Returns those that must not, because it has locked them.
 create or replace function rdq._close_to_joiners(task_ids uuid[]) returns uuid[]
 language plpgsql
 -- Runs with the settings of claim().
@@ -222,9 +213,7 @@ begin
 end
 $$;
 
-comment on function rdq._close_to_joiners(uuid[]) is
-'Lets _hold_back() know that these tasks start. Returns those that must not, because it has locked them.';
-
+-- Tells whether a ticket is the first that claims would take from its lane, or of those without a lane.
 create or replace function rdq._is_next(ticket rdq.due) returns boolean
 language plpgsql stable
 set enable_seqscan = off
@@ -248,8 +237,7 @@ begin
 end
 $$;
 
-comment on function rdq._is_next(rdq.due) is 'Tells whether a ticket is the first that claims would take from its lane, or of those without a lane.';
-
+-- Tells whether a ticket is as good as next, because other transactions hold those ahead of it, which claims therefore skip.
 create or replace function rdq._is_behind_locked(ticket rdq.due) returns boolean
 language plpgsql
 set enable_seqscan = off
@@ -290,11 +278,9 @@ begin
 end
 $$;
 
-comment on function rdq._is_behind_locked(rdq.due) is
-'Tells whether a ticket is as good as next, because other transactions hold those ahead of it, which claims therefore skip.';
-
 -- A probe finds a row without a read that _is_serializable() warns of: it inserts with "on conflict", and takes that back.
 
+-- Returns the ids of those tasks with a dedupe key that are stored already.
 create or replace function rdq._probe_ids(tasks rdq._submission[]) returns uuid[]
 language plpgsql
 as $$
@@ -317,8 +303,7 @@ exception when no_data_found then
 end
 $$;
 
-comment on function rdq._probe_ids(rdq._submission[]) is 'Returns the ids of those tasks with a dedupe key that are stored already.';
-
+-- Tells whether a row has the bare hash of a key, or somebody is writing one.
 create or replace function rdq._probe_key(queue text, key_hash bytea) returns boolean
 language plpgsql
 set lock_timeout = '1ms'
@@ -334,8 +319,7 @@ exception when no_data_found or serialization_failure or lock_not_available then
 end
 $$;
 
-comment on function rdq._probe_key(text, bytea) is 'Tells whether a row has the bare hash of a key, or somebody is writing one.';
-
+-- Returns a holder of a key, in any queue, that _probe_key() would miss.
 create or replace function rdq._holder_with_suffix(hash bytea) returns uuid
 language plpgsql stable
 -- Runs with the settings of _join().
@@ -345,5 +329,3 @@ begin
   return (select d.task_id from rdq.dedupe d where length(d.key_hash) > 32 and substr(d.key_hash, 1, 32) = hash limit 1);
 end
 $$;
-
-comment on function rdq._holder_with_suffix(bytea) is 'Returns a holder of a key, in any queue, that _probe_key() would miss.';

@@ -22,6 +22,7 @@ end;
 
 comment on view rdq._sql_attempts is 'The leases whose handlers run in rdq.work at this moment, with the process id of each session.';
 
+-- Returns the process id of the session in which rdq.work is running a task; null if there is none.
 create or replace function rdq._sql_session(task_id uuid) returns integer
 language plpgsql stable
 as $$
@@ -29,5 +30,3 @@ begin
   return (select a.pid from rdq._sql_attempts a where a.task_id = _sql_session.task_id);
 end
 $$;
-
-comment on function rdq._sql_session(uuid) is 'Returns the process id of the session in which rdq.work is running a task; null if there is none.';

@@ -10,6 +10,8 @@
 -- rdq.tick looks for the marks. A queue in which the search is quick has none. Only a clock that was set back could
 -- make a mark wrong, so a mark is valid for a minute, and every minute one search starts from the beginning.
 
+-- Returns for each queue its settings, and the times from which a search may start for tickets without a lane, for
+-- leases, for tickets in lanes and for turns: -infinity if no mark is known.
 create or replace function rdq._low_water_marks(queues text[])
 returns table (
   queue text,
@@ -37,10 +39,8 @@ as $$
   where q.queue = any (queues)
 $$;
 
-comment on function rdq._low_water_marks(text[]) is
-'Returns for each queue its settings, and the times from which a search may start for tickets without a lane, for
-leases, for tickets in lanes and for turns: -infinity if no mark is known.';
-
+-- Finds the oldest ticket, lease and turn of each queue, and stores where the next searches may start. Stores
+-- no mark for a queue in which the search takes less time than worth.
 create or replace function rdq._raise_low_water(queues text[], worth interval default '1 millisecond') returns void
 language plpgsql
 set enable_seqscan = off
@@ -124,10 +124,8 @@ begin
 end
 $$;
 
-comment on function rdq._raise_low_water(text[], interval) is
-'Finds the oldest ticket, lease and turn of each queue, and stores where the next searches may start. Stores
-no mark for a queue in which the search takes less time than worth.';
-
+-- Returns one row with the earliest times of a queue: of its tickets without a lane, its leases, its tickets in lanes
+-- and its turns. It searches from the marks on, if they are given.
 create or replace function rdq._oldest(queue text, mark rdq.low_water default null)
 returns table (due_at timestamptz, expires_at timestamptz, laned_at timestamptz, turn_at timestamptz)
 language sql stable
@@ -163,7 +161,3 @@ as $$
       limit 1
     )
 $$;
-
-comment on function rdq._oldest(text, rdq.low_water) is
-'Returns one row with the earliest times of a queue: of its tickets without a lane, its leases, its tickets in lanes
-and its turns. It searches from the marks on, if they are given.';

@@ -9,6 +9,7 @@
 --   SEEN            have run before there were notes                fingerprints, of those that are dead
 --   MOVED, ADOPTED  likewise, and are for recovery. If adopted, a refusal is known to count.
 
+-- Leaves a note in each queue of some tasks.
 create or replace function rdq._note_outcomes(kind text, tickets rdq._ticket[], errors text[] default null) returns void
 language plpgsql
 as $$
@@ -21,8 +22,7 @@ begin
 end
 $$;
 
-comment on function rdq._note_outcomes(text, rdq._ticket[], text[]) is 'Leaves a note in each queue of some tasks.';
-
+-- Leaves notes of tasks whose last attempts have none.
 create or replace function rdq._note_again(queue text, kind text, task_ids uuid[]) returns void
 language sql
 as $$
@@ -32,5 +32,3 @@ as $$
   left join lateral (select d.dead_at, d.fingerprint from rdq.dead d where d.task_id = g.id limit 1) d on true
   group by g.place / 200
 $$;
-
-comment on function rdq._note_again(text, text, uuid[]) is 'Leaves notes of tasks whose last attempts have none.';

@@ -29,14 +29,15 @@ comment on function rdq.resume_queue(text, text) is
 'Lets workers claim tasks of a paused queue again. It wakes them, unless the queue''s `notify` is false. Errors: RD001,
 RD004 (`rdq-runner cluster drain` is moving its tasks), RD007, RD010.';
 
+-- Wakes the workers of those queues whose notify is on.
 create or replace function rdq._wake_workers(queues text[]) returns void
 language sql
 as $$
   select count(rdq._notify('rdq_due', q.queue)) from rdq.queue q where q.queue = any (queues collate "C") and q.notify
 $$;
 
-comment on function rdq._wake_workers(text[]) is 'Wakes the workers of those queues whose notify is on.';
-
+-- Pauses or resumes a queue. If that changes anything, it writes a row of the audit, and tells workers that have claimed ahead
+-- of a pause.
 create or replace function rdq._set_pause(queue text, pause boolean, reason text) returns void
 language plpgsql
 set lock_timeout = '5s'
@@ -68,10 +69,7 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._set_pause(text, boolean, text) is
-'Pauses or resumes a queue. If that changes anything, it writes a row of the audit, and tells workers that have claimed ahead
-of a pause.';
-
+-- Returns the settings of a queue. Refuses (RD001) one that does not exist.
 create or replace function rdq._queue(queue text) returns rdq.queue
 language plpgsql stable
 as $$
@@ -87,22 +85,19 @@ begin
 end
 $$;
 
-comment on function rdq._queue(text) is 'Returns the settings of a queue. Refuses (RD001) one that does not exist.';
-
+-- Returns the class of rdq's advisory locks, which is its name in ASCII. A submit holds the lock (class,
+-- _queue_lock(queue)) in shared mode, and rdq.drop_queue takes it in exclusive mode.
 create or replace function rdq._queue_lock_class() returns integer
 language sql immutable
 return 7496817;
 
-comment on function rdq._queue_lock_class() is
-'Returns the class of rdq''s advisory locks, which is its name in ASCII. A submit holds the lock (class,
-_queue_lock(queue)) in shared mode, and rdq.drop_queue takes it in exclusive mode.';
-
+-- Returns the number of a queue's advisory lock.
 create or replace function rdq._queue_lock(queue text) returns integer
 language sql immutable parallel safe
 return hashtext(queue collate "C");
 
-comment on function rdq._queue_lock(text) is 'Returns the number of a queue''s advisory lock.';
-
+-- Makes sure that the queue, if it exists, is not dropped before this transaction ends. Call it before you read the
+-- queue.
 create or replace function rdq._hold_queue(queue text) returns boolean
 language plpgsql
 as $$
@@ -119,10 +114,8 @@ begin
 end
 $$;
 
-comment on function rdq._hold_queue(text) is
-'Makes sure that the queue, if it exists, is not dropped before this transaction ends. Call it before you read the
-queue.';
-
+-- Tells whether a queue has been changed or dropped since the snapshot of this transaction, or is about to be. It takes no
+-- lock, because the locks of overlapping transactions on one row would each make a multixact.
 create or replace function rdq._may_be_gone(queue text) returns boolean
 language plpgsql
 set lock_timeout = '1ms'
@@ -142,10 +135,8 @@ exception when serialization_failure or lock_not_available then
 end
 $$;
 
-comment on function rdq._may_be_gone(text) is
-'Tells whether a queue has been changed or dropped since the snapshot of this transaction, or is about to be. It takes no
-lock, because the locks of overlapping transactions on one row would each make a multixact.';
-
+-- Locks the row of a queue, so that the queue is not dropped. If it is being dropped, waits up to five seconds and
+-- then refuses (RD010).
 create or replace function rdq._hold_queue_row(queue text) returns void
 language plpgsql
 set lock_timeout = '5s'
@@ -157,18 +148,14 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._hold_queue_row(text) is
-'Locks the row of a queue, so that the queue is not dropped. If it is being dropped, waits up to five seconds and
-then refuses (RD010).';
-
+-- Tells whether an intake sends the tasks of a queue back to a broker.
 create or replace function rdq._returns(queue text) returns boolean
 language sql stable
 as $$
   select exists (select from rdq.source s where s.queue = _returns.queue collate "C" and s.returns)
 $$;
 
-comment on function rdq._returns(text) is 'Tells whether an intake sends the tasks of a queue back to a broker.';
-
+-- Refuses (RD002) a breaker in a source that returns its letters.
 create or replace function rdq._refuse_breaker(queue text) returns void
 language plpgsql
 as $$
@@ -179,5 +166,3 @@ begin
       'Set breaker to null; a redrive halts by itself.';
 end
 $$;
-
-comment on function rdq._refuse_breaker(text) is 'Refuses (RD002) a breaker in a source that returns its letters.';

@@ -35,6 +35,7 @@ more than 20 seconds from the first call that has spared it.
 
 Errors: RD001, RD002, RD007.';
 
+-- Does the work of reclaim(), without checking the arguments.
 create or replace function rdq._reclaim(max_tasks integer, queues text[], spare interval default null)
 returns table (task_id uuid, status text)
 language plpgsql
@@ -117,9 +118,7 @@ begin
 end
 $$;
 
-comment on function rdq._reclaim(integer, text[], interval) is
-'Does the work of reclaim(), without checking the arguments.';
-
+-- Starts the grace of the leases that a reclaim spares for the first time.
 create or replace function rdq._note_spared(queues text[], ended_by timestamptz, claimed_from timestamptz, moment timestamptz)
 returns void
 language plpgsql
@@ -143,9 +142,7 @@ begin
 end
 $$;
 
-comment on function rdq._note_spared(text[], timestamptz, timestamptz, timestamptz) is
-'Starts the grace of the leases that a reclaim spares for the first time.';
-
+-- Deletes the rows of rdq.spared whose leases have all been renewed or taken.
 create or replace function rdq._forget_spared(queues text[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -169,16 +166,13 @@ begin
 end
 $$;
 
-comment on function rdq._forget_spared(text[]) is 'Deletes the rows of rdq.spared whose leases have all been renewed or taken.';
-
+-- Returns for how long after a start of the server the leases from before the start are not reclaimed.
 create or replace function rdq._restart_grace() returns interval
 language sql immutable
 -- A runner that has lost the database tries again at least every five seconds, and then reports what has ended.
 return interval '15 seconds';
 
-comment on function rdq._restart_grace() is
-'Returns for how long after a start of the server the leases from before the start are not reclaimed.';
-
+-- Records that these leases have expired, and retries or buries their tasks. The caller has taken the leases.
 create or replace function rdq._expire(leases rdq.lease[], moment timestamptz) returns table (task_id uuid, status text)
 language plpgsql
 as $$
@@ -198,6 +192,3 @@ begin
   return query select c.task_id, c.status from rdq._conclude(endings, failures) c;
 end
 $$;
-
-comment on function rdq._expire(rdq.lease[], timestamptz) is
-'Records that these leases have expired, and retries or buries their tasks. The caller has taken the leases.';

@@ -39,6 +39,7 @@ can skip the call if `attempt_no` is 1 and `redrive_count` is 0.
   payload that was submitted gets the id back.
 - `in_doubt`: a recent attempt had an unknown outcome, so the service may still be working on it';
 
+-- Gives a task the key for the payload that is about to replace its own. The caller has taken its ticket.
 create or replace function rdq._renew_idempotency_key(task rdq.task, payload bytea) returns void
 language plpgsql
 as $$
@@ -50,6 +51,3 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._renew_idempotency_key(rdq.task, bytea) is
-'Gives a task the key for the payload that is about to replace its own. The caller has taken its ticket.';

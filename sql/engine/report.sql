@@ -232,6 +232,8 @@ seconds for that transaction, and so hold up the claims of your connection.
 
 Errors: RD007, 55P03.';
 
+-- Records how attempts ended, for complete(), report() and exchange(). Returns an answer for each, in their order; or null if
+-- there are no failures, and no report was stale.
 create or replace function rdq._report(task_ids uuid[], claim_tokens uuid[], failures jsonb[]) returns rdq._answer[]
 language plpgsql
 set enable_nestloop = off
@@ -325,10 +327,8 @@ begin
 end
 $$;
 
-comment on function rdq._report(uuid[], uuid[], jsonb[]) is
-'Records how attempts ended, for complete(), report() and exchange(). Returns an answer for each, in their order; or null if
-there are no failures, and no report was stale.';
-
+-- Returns the failures of a report of so many tasks, counted from 1 and with long texts cut; perhaps null if all attempts
+-- have succeeded. Refuses (RD002) another number of them.
 create or replace function rdq._checked_failures(failures jsonb[], tasks integer) returns jsonb[]
 language plpgsql
 as $$
@@ -346,10 +346,7 @@ begin
 end
 $$;
 
-comment on function rdq._checked_failures(jsonb[], integer) is
-'Returns the failures of a report of so many tasks, counted from 1 and with long texts cut; perhaps null if all attempts
-have succeeded. Refuses (RD002) another number of them.';
-
+-- Refuses (RD002) arrays of task ids and claim tokens that do not form pairs.
 create or replace function rdq._check_claims(task_ids uuid[], claim_tokens uuid[]) returns void
 language plpgsql immutable
 as $$
@@ -369,9 +366,8 @@ begin
 end
 $$;
 
-comment on function rdq._check_claims(uuid[], uuid[]) is
-'Refuses (RD002) arrays of task ids and claim tokens that do not form pairs.';
-
+-- Records late reports on the attempts that were ended without their worker. Such a report means that the work was
+-- probably done twice. Only the first late report of an attempt is kept.
 create or replace function rdq._note_late(task_ids uuid[], claim_tokens uuid[], outcomes text[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -404,7 +400,3 @@ begin
   perform rdq._await_standby();
 end
 $$;
-
-comment on function rdq._note_late(uuid[], uuid[], text[]) is
-'Records late reports on the attempts that were ended without their worker. Such a report means that the work was
-probably done twice. Only the first late report of an attempt is kept.';

@@ -203,11 +203,9 @@ select r.seen_at > clock_timestamp() - interval '30 seconds' as alive, r.* from 
 
 comment on view rdq._runner is 'Every runner, and whether it is alive: seen in the last 30 seconds.';
 
+-- Tells whether the caller may change an entry of rdq.runner: its role wrote the entry, or the runner has not been
+-- seen for 30 seconds.
 create or replace function rdq._may_change_runner(runner rdq.runner) returns boolean
 language sql stable
 return rdq._is_owner() or runner.role is not distinct from rdq._caller()::text collate "C"
   or runner.seen_at < clock_timestamp() - interval '30 seconds';
-
-comment on function rdq._may_change_runner(rdq.runner) is
-'Tells whether the caller may change an entry of rdq.runner: its role wrote the entry, or the runner has not been
-seen for 30 seconds.';

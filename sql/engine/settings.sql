@@ -4,6 +4,7 @@
 --
 -- A new setting is a row of rdq.queue_setting. A column in rdq.queue would make its upgrade wait for every open submit.
 
+-- Defines every setting of a queue: its kind, its default and its bounds. The bounds of intervals are in seconds.
 create or replace function rdq._setting_rules()
 returns table (key text, kind text, initial jsonb, minimum double precision, maximum double precision)
 language sql immutable
@@ -46,16 +47,13 @@ as $$
     ('on_event', 'target', 'null', null, null)
 $$;
 
-comment on function rdq._setting_rules() is
-'Defines every setting of a queue: its kind, its default and its bounds. The bounds of intervals are in seconds.';
-
+-- Returns the default settings of a queue, in the form in which they are stored.
 create or replace function rdq._default_settings() returns jsonb
 language sql immutable
 return (select jsonb_object_agg(r.key, nullif(r.initial, '"forever"')) from rdq._setting_rules() r);
 
-comment on function rdq._default_settings() is
-'Returns the default settings of a queue, in the form in which they are stored.';
-
+-- Returns settings in the form in which they are stored, with the default in place of null. Refuses (RD002) unknown
+-- settings and invalid values.
 create or replace function rdq._checked_settings(settings jsonb) returns jsonb
 language plpgsql immutable
 as $$
@@ -87,10 +85,7 @@ begin
 end
 $$;
 
-comment on function rdq._checked_settings(jsonb) is
-'Returns settings in the form in which they are stored, with the default in place of null. Refuses (RD002) unknown
-settings and invalid values.';
-
+-- Returns one setting in the form in which it is stored. Refuses (RD002) a value of the wrong kind or out of bounds.
 create or replace function rdq._checked_setting(
   key text,
   kind text,
@@ -178,9 +173,7 @@ exception when data_exception then
 end
 $$;
 
-comment on function rdq._checked_setting(text, text, jsonb, double precision, double precision) is
-'Returns one setting in the form in which it is stored. Refuses (RD002) a value of the wrong kind or out of bounds.';
-
+-- Tells whether a value is a valid array of error rules.
 create or replace function rdq._are_error_rules(value jsonb) returns boolean
 language sql immutable
 return pg_column_size(value) <= 262144 and jsonb_typeof(value) = 'array' and not exists (
@@ -193,8 +186,8 @@ return pg_column_size(value) <= 262144 and jsonb_typeof(value) = 'array' and not
     or rule.content - '{match,class}'::text[] <> '{}'
 );
 
-comment on function rdq._are_error_rules(jsonb) is 'Tells whether a value is a valid array of error rules.';
-
+-- Refuses (RD002) a keep_dead that is a small number without a unit: people mean days by 30, and no limit by 0. Also refuses
+-- a keep_succeeded that is too short for a breaker.
 create or replace function rdq._check_retention(settings jsonb, before rdq.queue, after rdq.queue) returns void
 language plpgsql immutable
 as $$
@@ -216,10 +209,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_retention(jsonb, rdq.queue, rdq.queue) is
-'Refuses (RD002) a keep_dead that is a small number without a unit: people mean days by 30, and no limit by 0. Also refuses
-a keep_succeeded that is too short for a breaker.';
-
+-- Returns the settings of a queue that have no column in rdq.queue, as an object.
 create or replace function rdq._other_settings(queue text) returns jsonb
 language plpgsql stable
 as $$
@@ -232,8 +222,7 @@ begin
 end
 $$;
 
-comment on function rdq._other_settings(text) is 'Returns the settings of a queue that have no column in rdq.queue, as an object.';
-
+-- Returns those of some queues whose dedupe_while is "waiting".
 create or replace function rdq._dedupes_waiting(queues text[]) returns text[]
 language plpgsql stable
 set enable_seqscan = off
@@ -246,8 +235,7 @@ begin
 end
 $$;
 
-comment on function rdq._dedupes_waiting(text[]) is 'Returns those of some queues whose dedupe_while is "waiting".';
-
+-- Returns the setting "recover" of a queue, or no row if it is off.
 create or replace function rdq._recover_setting(queue text) returns table (every interval, within interval)
 language sql stable
 -- Inlined.
@@ -256,5 +244,3 @@ as $$
   from rdq.queue_setting s
   where s.queue = _recover_setting.queue collate "C" and s.setting = 'recover' and s.value <> 'null'
 $$;
-
-comment on function rdq._recover_setting(text) is 'Returns the setting "recover" of a queue, or no row if it is off.';

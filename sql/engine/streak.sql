@@ -10,6 +10,7 @@
 -- This concerns only runners that are alive in rdq.runner. A success writes nothing here: it is found in the history. Rows
 -- of rdq.streak are replaced and never updated, so that no report or claim waits for another.
 
+-- Adds attempts that have failed to the streaks of their runners, and slows a runner that fails where another does not.
 create or replace function rdq._count_failures(leases rdq.lease[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -58,9 +59,8 @@ begin
 end
 $$;
 
-comment on function rdq._count_failures(rdq.lease[]) is
-'Adds attempts that have failed to the streaks of their runners, and slows a runner that fails where another does not.';
-
+-- Looks for another live runner of a queue that has no streak there, and returns null if there is none. The proof that it works
+-- is a success within the last minute, whose time it returns; or an attempt that began then and has not ended: -infinity.
 create or replace function rdq._peer_healthy_at(queue text, runner text, moment timestamptz, needs_proof boolean) returns timestamptz
 language plpgsql
 -- Runs with the settings of _count_failures().
@@ -91,10 +91,7 @@ begin
 end
 $$;
 
-comment on function rdq._peer_healthy_at(text, text, timestamptz, boolean) is
-'Looks for another live runner of a queue that has no streak there, and returns null if there is none. The proof that it works
-is a success within the last minute, whose time it returns; or an attempt that began then and has not ended: -infinity.';
-
+-- Returns the queues in which a slowed runner gets no task now, and whether there is one in which it may try a single task.
 create or replace function rdq._slowed(queues text[], runner text, out closed text[], out has_probe boolean)
 language plpgsql
 -- Runs with the settings of claim().
@@ -119,9 +116,7 @@ begin
 end
 $$;
 
-comment on function rdq._slowed(text[], text) is
-'Returns the queues in which a slowed runner gets no task now, and whether there is one in which it may try a single task.';
-
+-- Returns the streak of a runner in a queue, unless its last failure was two minutes ago. It may have succeeded since.
 create or replace function rdq._streak(queue text, runner text, moment timestamptz) returns setof rdq.streak
 language sql stable
 -- Inlined into its callers. Reads one entry of streak_pkey. The upper bound is for a clock that was set back.
@@ -134,9 +129,7 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._streak(text, text, timestamptz) is
-'Returns the streak of a runner in a queue, unless its last failure was two minutes ago. It may have succeeded since.';
-
+-- Returns the last successes of a queue since a time, at most 1,000.
 create or replace function rdq._latest_successes(queue text, since timestamptz) returns table (runner text, finished_at timestamptz)
 language sql stable
 -- Inlined into its callers. Reads attempt_by_success from its upper end.
@@ -148,8 +141,7 @@ as $$
   limit 1000
 $$;
 
-comment on function rdq._latest_successes(text, timestamptz) is 'Returns the last successes of a queue since a time, at most 1,000.';
-
+-- Tells whether one of _latest_successes() is that of a runner.
 create or replace function rdq._has_succeeded(queue text, runner text, since timestamptz) returns boolean
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -159,8 +151,7 @@ begin
 end
 $$;
 
-comment on function rdq._has_succeeded(text, text, timestamptz) is 'Tells whether one of _latest_successes() is that of a runner.';
-
+-- Deletes the row of a streak.
 create or replace function rdq._end_streak(streak rdq.streak) returns void
 language plpgsql
 -- Runs with the settings of its callers.
@@ -181,8 +172,7 @@ begin
 end
 $$;
 
-comment on function rdq._end_streak(rdq.streak) is 'Deletes the row of a streak.';
-
+-- Deletes the streaks that no longer count.
 create or replace function rdq._forget_streaks(queues text[]) returns void
 language plpgsql
 as $$
@@ -193,5 +183,3 @@ begin
   ));
 end
 $$;
-
-comment on function rdq._forget_streaks(text[]) is 'Deletes the streaks that no longer count.';

@@ -122,6 +122,7 @@ comment on function rdq.hand_over(text, text, bytea, jsonb, timestamptz, timesta
 
 Errors: as for `rdq.submit`.';
 
+-- Tells whether the outcome of a guard's hand_over() is `running`.
 create or replace function rdq._is_work_running(work rdq._submission, anywhere boolean) returns boolean
 language plpgsql
 -- Runs with the settings of hand_over().
@@ -139,8 +140,6 @@ begin
   );
 end
 $$;
-
-comment on function rdq._is_work_running(rdq._submission, boolean) is 'Tells whether the outcome of a guard''s hand_over() is `running`.';
 
 create or replace function rdq.submit(
   queue text,

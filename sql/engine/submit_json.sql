@@ -59,6 +59,7 @@ comment on function rdq.submit_many(text, text) is
 'Takes the tasks as text, so that a JSON payload is stored exactly as it was written. If PostgreSQL cannot convert
 an item to `jsonb`, for example because it contains a NUL character, the error names that item.';
 
+-- Returns the elements of a batch. Refuses (RD002) one that is no array.
 create or replace function rdq._items(tasks jsonb) returns jsonb[]
 language plpgsql immutable
 as $$
@@ -72,8 +73,8 @@ begin
 end
 $$;
 
-comment on function rdq._items(jsonb) is 'Returns the elements of a batch. Refuses (RD002) one that is no array.';
-
+-- Does the work of submit_many(). Handlers, payloads and content types are in the items, or in their own arrays. Of a JSON
+-- payload that is in both, the array has the bytes as they were written.
 create or replace function rdq._submit_many(queue text, items jsonb[], handlers text[], payloads bytea[], content_types text[])
 returns table (task_id uuid, outcome text)
 language plpgsql
@@ -101,10 +102,8 @@ begin
 end
 $$;
 
-comment on function rdq._submit_many(text, jsonb[], text[], bytea[], text[]) is
-'Does the work of submit_many(). Handlers, payloads and content types are in the items, or in their own arrays. Of a JSON
-payload that is in both, the array has the bytes as they were written.';
-
+-- Reads and checks the tasks of _submit_many(). are_new says that none has an id, a dedupe key or a failure. Its errors do
+-- not name the item; _refuse_item() does that.
 create or replace function rdq._parse_submissions(
   items jsonb[],
   handlers text[],
@@ -193,10 +192,8 @@ begin
 end
 $$;
 
-comment on function rdq._parse_submissions(jsonb[], text[], bytea[], text[], rdq.queue) is
-'Reads and checks the tasks of _submit_many(). are_new says that none has an id, a dedupe key or a failure. Its errors do
-not name the item; _refuse_item() does that.';
-
+-- Returns true, or refuses (RD002) an item that is no object, or has an unknown key, a value of the wrong kind or two
+-- payloads. _parse_submissions() checks the values that may be "any" here.
 create or replace function rdq._check_item(item jsonb) returns boolean
 language plpgsql stable
 as $$
@@ -214,10 +211,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_item(jsonb) is
-'Returns true, or refuses (RD002) an item that is no object, or has an unknown key, a value of the wrong kind or two
-payloads. _parse_submissions() checks the values that may be "any" here.';
-
+-- Raises the error of the first wrong item of submit_many(), and names the item.
 create or replace function rdq._refuse_item(items jsonb[], handlers text[], payloads bytea[], content_types text[], settings rdq.queue)
 returns void
 language plpgsql
@@ -247,9 +241,7 @@ begin
 end
 $$;
 
-comment on function rdq._refuse_item(jsonb[], text[], bytea[], text[], rdq.queue) is
-'Raises the error of the first wrong item of submit_many(), and names the item.';
-
+-- Raises the error of the first item that is valid JSON but cannot be converted to jsonb, and names the item.
 create or replace function rdq._refuse_text(tasks text) returns void
 language plpgsql
 as $$
@@ -269,6 +261,3 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._refuse_text(text) is
-'Raises the error of the first item that is valid JSON but cannot be converted to jsonb, and names the item.';

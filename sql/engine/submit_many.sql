@@ -114,6 +114,7 @@ from 0, as in `tasks[2]: payload is null`.
 
 Errors: as for `rdq.submit`.';
 
+-- Returns the payload of a task without options. Refuses (RD002, RD006) the task by its index if it is wrong.
 create or replace function rdq._checked_payload(
   index bigint,
   handler text,
@@ -138,9 +139,7 @@ exception when others then
 end
 $$;
 
-comment on function rdq._checked_payload(bigint, text, bytea, text, rdq.queue) is
-'Returns the payload of a task without options. Refuses (RD002, RD006) the task by its index if it is wrong.';
-
+-- Refuses (RD002) the arrays of submit_many() if their lengths differ, or if options repeat what is in another array.
 create or replace function rdq._check_arrays(handlers text[], payloads bytea[], content_types text[], options jsonb[])
 returns void
 language plpgsql immutable
@@ -164,6 +163,3 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._check_arrays(text[], bytea[], text[], jsonb[]) is
-'Refuses (RD002) the arrays of submit_many() if their lengths differ, or if options repeat what is in another array.';

@@ -131,6 +131,7 @@ If the task is refused, the write fails.
 
 Errors: RD001, RD002, RD006, RD007, RD010.';
 
+-- Refuses (RD002) a write whose trigger is declared wrongly.
 create or replace function rdq._refuse_trigger(trigger_name name, relation regclass, problem text) returns void
 language plpgsql
 as $$
@@ -142,14 +143,12 @@ begin
 end
 $$;
 
-comment on function rdq._refuse_trigger(name, regclass, text) is 'Refuses (RD002) a write whose trigger is declared wrongly.';
-
+-- Tells whether a type is below FirstNormalObjectId, where to_jsonb() looks for no cast.
 create or replace function rdq._is_built_in(type_id oid) returns boolean
 language sql immutable
 return type_id < 16384;
 
-comment on function rdq._is_built_in(oid) is 'Tells whether a type is below FirstNormalObjectId, where to_jsonb() looks for no cast.';
-
+-- Tells whether a type is a domain over a built-in type but json, or a scalar whose owner has the rights of rdq's owner anyway.
 create or replace function rdq._is_trusted(type_id oid) returns boolean
 language plpgsql stable
 as $$
@@ -162,9 +161,8 @@ begin
 end
 $$;
 
-comment on function rdq._is_trusted(oid) is
-'Tells whether a type is a domain over a built-in type but json, or a scalar whose owner has the rights of rdq''s owner anyway.';
-
+-- Does what _to_jsonb() does, for the named columns or else for all. In a locked table, the types in the catalogue are sure to
+-- hold.
 create or replace function rdq._row_to_jsonb(value anyelement, relation oid, names text[], is_locked boolean) returns jsonb
 language plpgsql stable strict
 as $$
@@ -188,9 +186,7 @@ begin
 end
 $$;
 
-comment on function rdq._row_to_jsonb(anyelement, oid, text[], boolean) is
-'Does what _to_jsonb() does, for the named columns or else for all. In a locked table, the types in the catalogue are sure to hold.';
-
+-- Does what to_jsonb() does, but gives the text of a scalar whose type is not trusted.
 create or replace function rdq._to_jsonb(value anyelement) returns jsonb
 language plpgsql stable strict
 as $$
@@ -215,5 +211,3 @@ begin
   return to_jsonb(array(select rdq._to_jsonb(coalesce(value[i], null)) from generate_subscripts(value, 1) i));
 end
 $$;
-
-comment on function rdq._to_jsonb(anyelement) is 'Does what to_jsonb() does, but gives the text of a scalar whose type is not trusted.';

@@ -12,6 +12,7 @@
 -- The findings are in the detail of the attempt, where people and the next claim read them. A worker is known by its name.
 -- Two claims under one name may each start a suspect; if these vanish, neither is blamed.
 
+-- Returns the findings about those tasks whose expired lease makes them suspects, or ends them. The caller has taken the leases.
 create or replace function rdq._suspicions(leases rdq.lease[])
 returns table (task_id uuid, findings jsonb)
 language plpgsql
@@ -52,9 +53,8 @@ begin
 end
 $$;
 
-comment on function rdq._suspicions(rdq.lease[]) is
-'Returns the findings about those tasks whose expired lease makes them suspects, or ends them. The caller has taken the leases.';
-
+-- Decides whether a task is the culprit or a suspect, and returns that for the detail of its attempt. vanished includes this
+-- attempt, and before is the detail of the one before it. other_repeaters are those of the others that had vanished before.
 create or replace function rdq._crash_verdict(vanished bigint, vanish_limit integer, others bigint, other_repeaters bigint, before jsonb)
 returns jsonb
 language sql immutable parallel safe
@@ -72,10 +72,7 @@ return case
   )
 end;
 
-comment on function rdq._crash_verdict(bigint, integer, bigint, bigint, jsonb) is
-'Decides whether a task is the culprit or a suspect, and returns that for the detail of its attempt. vanished includes this
-attempt, and before is the detail of the one before it. other_repeaters are those of the others that had vanished before.';
-
+-- Counts the tasks that a worker has held between two times and not reported, and those of them that had vanished before.
 create or replace function rdq._company(runner text, began_at timestamptz, ended_at timestamptz, taken rdq.lease[])
 returns table (tasks bigint, repeaters bigint)
 language sql stable
@@ -95,9 +92,7 @@ as $$
   where c.started_at <= ended_at
 $$;
 
-comment on function rdq._company(text, timestamptz, timestamptz, rdq.lease[]) is
-'Counts the tasks that a worker has held between two times and not reported, and those of them that had vanished before.';
-
+-- Returns the leases of a worker, in all queues.
 create or replace function rdq._worker_leases(runner text) returns setof rdq.lease
 language sql stable
 -- Inlined into its callers. Reads lease_by_expiry in each queue, without the messages that are at a broker.
@@ -113,8 +108,8 @@ as $$
   ) l
 $$;
 
-comment on function rdq._worker_leases(text) is 'Returns the leases of a worker, in all queues.';
-
+-- Returns a row if the attempt before this one, in the same life, ended with an expired lease. If that made the task a
+-- suspect, most says how many such tasks may share its worker.
 create or replace function rdq._vanished_before(task_id uuid, life integer, attempt_no integer) returns table (detail jsonb, most integer)
 language sql stable
 -- Inlined into its callers. An imported attempt may have any detail.
@@ -126,10 +121,7 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._vanished_before(uuid, integer, integer) is
-'Returns a row if the attempt before this one, in the same life, ended with an expired lease. If that made the task a
-suspect, most says how many such tasks may share its worker.';
-
+-- Returns those tasks of a claim with which the worker would have more tasks that have vanished than a suspect among them allows.
 create or replace function rdq._beside_suspects(tickets rdq.due[], runner text) returns uuid[]
 language plpgsql
 -- Runs with the settings of claim().
@@ -171,6 +163,3 @@ begin
   return blocked;
 end
 $$;
-
-comment on function rdq._beside_suspects(rdq.due[], text) is
-'Returns those tasks of a claim with which the worker would have more tasks that have vanished than a suspect among them allows.';

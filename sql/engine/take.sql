@@ -3,6 +3,7 @@
 -- A claim is shared evenly between its queues, and in each queue between the lanes and the tasks that have none. These
 -- functions run with the settings of claim().
 
+-- Deletes and returns at most max_tasks due tickets that have no lane. Starts the search in each queue at its due_from.
 create or replace function rdq._take_due(queues text[], due_froms timestamptz[], max_tasks integer) returns rdq.due[]
 language plpgsql
 as $$
@@ -48,9 +49,7 @@ begin
 end
 $$;
 
-comment on function rdq._take_due(text[], timestamptz[], integer) is
-'Deletes and returns at most max_tasks due tickets that have no lane. Starts the search in each queue at its due_from.';
-
+-- Deletes and returns at most max_tasks due tickets of the queues, within the limits of queues and lanes.
 create or replace function rdq._take_fairly(queues text[], max_tasks integer) returns rdq.due[]
 language plpgsql
 as $$
@@ -109,9 +108,7 @@ begin
 end
 $$;
 
-comment on function rdq._take_fairly(text[], integer) is
-'Deletes and returns at most max_tasks due tickets of the queues, within the limits of queues and lanes.';
-
+-- Does what _take_fairly() does, but takes several tickets only if their payloads together have at most max_bytes.
 create or replace function rdq._take_within(queues text[], max_tasks integer, max_bytes integer) returns rdq.due[]
 language plpgsql
 as $$
@@ -144,6 +141,3 @@ begin
   return tickets;
 end
 $$;
-
-comment on function rdq._take_within(text[], integer, integer) is
-'Does what _take_fairly() does, but takes several tickets only if their payloads together have at most max_bytes.';

@@ -2,27 +2,22 @@
 --
 -- Every way to submit, and a redrive that edits a task, is checked by _check_task(). _is_plain() only saves that call.
 
+-- Tells whether a time is early enough to add delays to it; null for null.
 create or replace function rdq._is_usable_time(at timestamptz) returns boolean
 language sql immutable strict parallel safe
 return isfinite(at) and at < '10000-01-01 00:00:00+00';
 
-comment on function rdq._is_usable_time(timestamptz) is
-'Tells whether a time is early enough to add delays to it; null for null.';
-
+-- Returns the time if it is after the moment, otherwise null. A task stores run_at only if it had to wait for it.
 create or replace function rdq._later(at timestamptz, moment timestamptz) returns timestamptz
 language sql immutable parallel safe
 return case when at > moment then at end;
 
-comment on function rdq._later(timestamptz, timestamptz) is
-'Returns the time if it is after the moment, otherwise null. A task stores run_at only if it had to wait for it.';
-
+-- Returns the deadline of a task that was submitted without one.
 create or replace function rdq._default_deadline(start_at timestamptz, give_up_after interval) returns timestamptz
 language sql stable parallel safe
 return least(start_at, '10000-01-01 00:00:00+00') + give_up_after;
 
-comment on function rdq._default_deadline(timestamptz, interval) is
-'Returns the deadline of a task that was submitted without one.';
-
+-- Returns a content type in the form in which rdq.task stores it: null for text, and an empty string for JSON.
 create or replace function rdq._stored_type(content_type text) returns text
 language sql immutable parallel safe
 return case content_type collate "C"
@@ -31,15 +26,12 @@ return case content_type collate "C"
   else content_type
 end;
 
-comment on function rdq._stored_type(text) is
-'Returns a content type in the form in which rdq.task stores it: null for text, and an empty string for JSON.';
-
+-- Returns the content type that _stored_type() has shortened.
 create or replace function rdq._content_type(stored text) returns text
 language sql immutable parallel safe
 return case when stored is null then 'text/plain; charset=utf-8' when stored collate "C" = '' then 'application/json' else stored end;
 
-comment on function rdq._content_type(text) is 'Returns the content type that _stored_type() has shortened.';
-
+-- Returns a task as it was submitted, which is not stored yet.
 create or replace function rdq._new_submission(
   id uuid,
   queue text,
@@ -62,10 +54,8 @@ return row(
   created_at, rdq._later(run_at, created_at), lane, seq
 )::rdq._submission;
 
-comment on function rdq._new_submission(
-  uuid, text, text, text, bytea, text, jsonb, integer, timestamptz, text, timestamptz, timestamptz, text, bigint
-) is 'Returns a task as it was submitted, which is not stored yet.';
-
+-- Tells whether a task is of the most common kind, for which _check_task() would find nothing wrong. others is the
+-- number of further arguments that the caller gave. This saves a fifth of the time of a bulk submit.
 create or replace function rdq._is_plain(
   handler text,
   payload bytea,
@@ -81,10 +71,7 @@ return others = 0
     'text/plain; charset=utf-8', 'application/json', 'application/octet-stream'
   );
 
-comment on function rdq._is_plain(text, bytea, text, integer, integer) is
-'Tells whether a task is of the most common kind, for which _check_task() would find nothing wrong. others is the
-number of further arguments that the caller gave. This saves a fifth of the time of a bulk submit.';
-
+-- Refuses (RD002, RD006) a task that cannot be stored or could never run.
 create or replace function rdq._check_task(task rdq._submission, run_at timestamptz, error jsonb, max_payload_bytes integer)
 returns void
 language plpgsql
@@ -129,9 +116,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_task(rdq._submission, timestamptz, jsonb, integer) is
-'Refuses (RD002, RD006) a task that cannot be stored or could never run.';
-
+-- Refuses (RD002) invalid headers.
 create or replace function rdq._check_headers(headers jsonb) returns void
 language plpgsql immutable
 as $$
@@ -154,5 +139,3 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._check_headers(jsonb) is 'Refuses (RD002) invalid headers.';

@@ -15,6 +15,7 @@ select a.* from rdq.archived a;
 
 comment on view rdq._all_dead is 'The tickets of all tasks that are DEAD, archived or not, for a search by id.';
 
+-- Returns the newest dead letters of a queue that died after a time.
 create or replace function rdq._latest_deaths(queue text, since timestamptz, most integer) returns setof rdq.dead
 language sql stable
 -- Inlined into its callers. Reads dead_by_queue backwards. With "=", dead_by_time would have the order too, and through that a quiet
@@ -27,27 +28,21 @@ as $$
   limit most
 $$;
 
-comment on function rdq._latest_deaths(text, timestamptz, integer) is 'Returns the newest dead letters of a queue that died after a time.';
-
+-- Returns how long a sent lease lasts: a thousand years.
 create or replace function rdq._sent_span() returns interval
 language sql immutable parallel safe
 -- Not infinity, which many drivers cannot read. In hours, because the length of a day depends on the time zone.
 return interval '8766000 hours';
 
-comment on function rdq._sent_span() is 'Returns how long a sent lease lasts: a thousand years.';
-
+-- Returns a time after which all sent leases end, and no others.
 create or replace function rdq._sent_from() returns timestamptz
 language sql immutable parallel safe
 return timestamptz '2900-01-01 00:00:00+00';
 
-comment on function rdq._sent_from() is 'Returns a time after which all sent leases end, and no others.';
-
+-- Returns when the message of a lease with this end was sent back to its broker; null for any other lease.
 create or replace function rdq._sent_at(expires_at timestamptz) returns timestamptz
 language sql stable parallel safe
 return case when expires_at >= rdq._sent_from() then expires_at - rdq._sent_span() end;
-
-comment on function rdq._sent_at(timestamptz) is
-'Returns when the message of a lease with this end was sent back to its broker; null for any other lease.';
 
 create or replace view rdq.tasks with (security_barrier) as
 select

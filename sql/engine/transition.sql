@@ -23,6 +23,8 @@
 -- planner from reordering the join, so it stays an index probe for each row. To delete many rows by key, they
 -- use "= any (array)".
 
+-- Locks the row that represents a task, and returns false if the row is gone. Waits up to five seconds for another
+-- transaction, then refuses (RD010).
 create or replace function rdq._lock_ticket(place regclass, ticket tid, task_id uuid) returns boolean
 language plpgsql
 set lock_timeout = '5s'
@@ -50,10 +52,7 @@ begin
 end
 $$;
 
-comment on function rdq._lock_ticket(regclass, tid, uuid) is
-'Locks the row that represents a task, and returns false if the row is gone. Waits up to five seconds for another
-transaction, then refuses (RD010).';
-
+-- Deletes and returns the leases whose claim tokens are right, and gives their lanes a turn.
 create or replace function rdq._take_leases(task_ids uuid[], claim_tokens uuid[]) returns rdq.lease[]
 language plpgsql
 set enable_seqscan = off
@@ -86,9 +85,7 @@ begin
 end
 $$;
 
-comment on function rdq._take_leases(uuid[], uuid[]) is
-'Deletes and returns the leases whose claim tokens are right, and gives their lanes a turn.';
-
+-- Returns the ticket of a task that waits, for _schedule().
 create or replace function rdq._new_ticket(
   task_id uuid,
   queue text,
@@ -101,9 +98,8 @@ create or replace function rdq._new_ticket(
 language sql immutable
 return row(task_id, queue, due_at, life, give_up_at, lane_id, seq)::rdq._ticket;
 
-comment on function rdq._new_ticket(uuid, text, timestamptz, integer, timestamptz, uuid, bigint) is
-'Returns the ticket of a task that waits, for _schedule().';
-
+-- Writes tickets into rdq.due. Wakes the runners of their queues (NOTIFY rdq_due, with the name of the queue),
+-- unless they are busy anyway.
 create or replace function rdq._schedule(tickets rdq._ticket[], ahead interval default '1 minute') returns void
 language plpgsql
 set enable_seqscan = off
@@ -133,33 +129,27 @@ begin
 end
 $$;
 
-comment on function rdq._schedule(rdq._ticket[], interval) is
-'Writes tickets into rdq.due. Wakes the runners of their queues (NOTIFY rdq_due, with the name of the queue),
-unless they are busy anyway.';
-
+-- Returns the due time to store in a new ticket: never more than a second ago, because the low water depends on
+-- that. Call it only after the transaction has written something.
 create or replace function rdq._not_past(due_at timestamptz) returns timestamptz
 language sql volatile
 -- It is one expression, so that it is inlined. The clock is read after the transaction has got its number.
 return greatest(due_at, clock_timestamp() - interval '1 second');
 
-comment on function rdq._not_past(timestamptz) is
-'Returns the due time to store in a new ticket: never more than a second ago, because the low water depends on
-that. Call it only after the transaction has written something.';
-
+-- Returns the statement_timeout of this session; null for none.
 create or replace function rdq._statement_timeout() returns interval
 language sql stable
 return nullif(pg_catalog.current_setting('statement_timeout')::interval, '0');
 
-comment on function rdq._statement_timeout() is 'Returns the statement_timeout of this session; null for none.';
-
+-- Tells whether PostgreSQL tracks the reads of this transaction. It does so by index page, so two submits that read a table
+-- which both write can abort each other although they share no row. A submit therefore avoids such reads at this level.
 create or replace function rdq._is_serializable() returns boolean
 language sql stable
 return pg_catalog.current_setting('transaction_isolation') = 'serializable';
 
-comment on function rdq._is_serializable() is
-'Tells whether PostgreSQL tracks the reads of this transaction. It does so by index page, so two submits that read a table
-which both write can abort each other although they share no row. A submit therefore avoids such reads at this level.';
-
+-- Returns one row: whether the runners of a queue already know that there is work. They then need no notification
+-- about tasks that are scheduled at this moment, by a transaction that began at began_at. A serializable one must not ask,
+-- because this reads where all other submits write.
 create or replace function rdq._is_busy(queue text, moment timestamptz, began_at timestamptz) returns setof boolean
 language sql stable
 -- Inlined into its callers, whose settings keep the planner from reading all of rdq.due.
@@ -188,11 +178,8 @@ as $$
   ) is not null
 $$;
 
-comment on function rdq._is_busy(text, timestamptz, timestamptz) is
-'Returns one row: whether the runners of a queue already know that there is work. They then need no notification
-about tasks that are scheduled at this moment, by a transaction that began at began_at. A serializable one must not ask,
-because this reads where all other submits write.';
-
+-- Raises an error if a transition would lose a ticket. A ticket whose task does not exist is dropped, with a row in
+-- the audit.
 create or replace function rdq._check_conserved(taken uuid[], written bigint) returns void
 language plpgsql
 as $$
@@ -214,7 +201,3 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._check_conserved(uuid[], bigint) is
-'Raises an error if a transition would lose a ticket. A ticket whose task does not exist is dropped, with a row in
-the audit.';

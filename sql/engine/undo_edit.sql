@@ -3,6 +3,7 @@
 -- A revert does that, and so does the report of an intake that cannot encode an edit. Nothing was sent then, and patches add up, so the
 -- edit would spoil its own correction. The task dies in the same transaction, so the old payload is never sent in its place.
 
+-- Undoes the edit of a payload. The caller has taken the task's ticket.
 create or replace function rdq._restore_payload(edit rdq.audit, reason text) returns void
 language plpgsql
 -- Runs with the settings of its callers.
@@ -17,8 +18,7 @@ begin
 end
 $$;
 
-comment on function rdq._restore_payload(rdq.audit, text) is 'Undoes the edit of a payload. The caller has taken the task''s ticket.';
-
+-- Undoes the edit that made the payload of a letter which has just died of DoesNotFit.
 create or replace function rdq._undo_misfit(task_id uuid) returns void
 language plpgsql
 -- Runs with the settings of _conclude().
@@ -45,5 +45,3 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._undo_misfit(uuid) is 'Undoes the edit that made the payload of a letter which has just died of DoesNotFit.';

@@ -62,6 +62,7 @@ these tasks or withdrawn this key. Above `read committed` it can fail with 40001
 
 Errors: RD001, RD002, RD007, RD010 (the queue is being dropped, or `rdq-runner cluster drain` is moving its tasks).';
 
+-- Refuses a key that no task can have (RD002), and a withdrawal that could miss a task on its way to this node (RD010).
 create or replace function rdq._check_withdrawal(settings rdq.queue, dedupe_key text) returns void
 language plpgsql stable
 as $$
@@ -78,9 +79,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_withdrawal(rdq.queue, text) is
-'Refuses a key that no task can have (RD002), and a withdrawal that could miss a task on its way to this node (RD010).';
-
+-- Lets one transaction at a time withdraw a key. So of two that replace a task, the second takes back what the first has submitted.
 create or replace function rdq._await_withdrawals(queue text, key_hash bytea) returns void
 language plpgsql
 -- Runs with the settings of withdraw().
@@ -95,9 +94,7 @@ begin
 end
 $$;
 
-comment on function rdq._await_withdrawals(text, bytea) is
-'Lets one transaction at a time withdraw a key. So of two that replace a task, the second takes back what the first has submitted.';
-
+-- Returns the live tasks with a dedupe key, and its letters that block a strict lane.
 create or replace function rdq._tasks_of_key(queue text, dedupe_key text)
 returns table (task_id uuid, is_waiting boolean, is_blocking boolean, lease rdq.lease)
 language sql stable
@@ -113,8 +110,8 @@ as $$
     and (select (t.queue, t.dedupe_key) = (_tasks_of_key.queue, _tasks_of_key.dedupe_key) from rdq.task t where t.id = x.task_id)
 $$;
 
-comment on function rdq._tasks_of_key(text, text) is 'Returns the live tasks with a dedupe key, and its letters that block a strict lane.';
-
+-- Locks and returns the tickets that a withdrawal takes. Also returns the leases of the key, and the tasks whose handlers may
+-- be running.
 create or replace function rdq._lock_tasks_of_key(
   queue text, dedupe_key text, out tickets rdq.due[], out letters rdq.dead[], out leases rdq.lease[], out running uuid[]
 )
@@ -150,9 +147,7 @@ begin
 end
 $$;
 
-comment on function rdq._lock_tasks_of_key(text, text) is
-'Locks and returns the tickets that a withdrawal takes. Also returns the leases of the key, and the tasks whose handlers may be running.';
-
+-- Deletes or cancels tasks whose tickets the caller has locked, and records that.
 create or replace function rdq._withdraw(tickets rdq.due[], letters rdq.dead[]) returns void
 language plpgsql
 -- Runs with the settings of withdraw().
@@ -199,8 +194,7 @@ begin
 end
 $$;
 
-comment on function rdq._withdraw(rdq.due[], rdq.dead[]) is 'Deletes or cancels tasks whose tickets the caller has locked, and records that.';
-
+-- Makes withdrawn dead letters CANCELLED, unless they were deleted, and lets their lanes go on. The caller has locked them.
 create or replace function rdq._cancel_letters(letters rdq.dead[]) returns void
 language plpgsql
 -- Runs with the settings of its callers.
@@ -217,9 +211,7 @@ begin
 end
 $$;
 
-comment on function rdq._cancel_letters(rdq.dead[]) is
-'Makes withdrawn dead letters CANCELLED, unless they were deleted, and lets their lanes go on. The caller has locked them.';
-
+-- Lets those lanes go on whose dead head was withdrawn while it ran, and tells whether there was one. It waits for no lock.
 create or replace function rdq._cancel_withdrawn_heads(queue text, lane_ids uuid[]) returns boolean
 language plpgsql
 -- Runs with the settings of claim(). Reads dead_blocking.
@@ -246,9 +238,7 @@ begin
 end
 $$;
 
-comment on function rdq._cancel_withdrawn_heads(text, uuid[]) is
-'Lets those lanes go on whose dead head was withdrawn while it ran, and tells whether there was one. It waits for no lock.';
-
+-- Lets a lane go on after its task at seq was withdrawn. seq is null if that task was parked itself, and so held up no other.
 create or replace function rdq._go_on_without(queue text, lane_id uuid, seq bigint) returns void
 language plpgsql
 set enable_seqscan = off
@@ -292,9 +282,8 @@ begin
 end
 $$;
 
-comment on function rdq._go_on_without(text, uuid, bigint) is
-'Lets a lane go on after its task at seq was withdrawn. seq is null if that task was parked itself, and so held up no other.';
-
+-- Locks the parked letters of a lane without waiting, and tells whether it has got all. If so, _go_on_without() will not wait
+-- either.
 create or replace function rdq._lock_parked(lane_id uuid) returns boolean
 language plpgsql
 -- Runs with the settings of its callers. Reads dead_blocking.
@@ -306,9 +295,7 @@ begin
 end
 $$;
 
-comment on function rdq._lock_parked(uuid) is
-'Locks the parked letters of a lane without waiting, and tells whether it has got all. If so, _go_on_without() will not wait either.';
-
+-- Records the withdrawal of a task, which _is_withdrawn() reads. new_status is null if the task is deleted, or goes on running.
 create or replace function rdq._audit_withdrawal(task_id uuid, life integer, status text, new_status text) returns void
 language plpgsql
 -- Runs with the settings of withdraw().
@@ -324,15 +311,12 @@ begin
 end
 $$;
 
-comment on function rdq._audit_withdrawal(uuid, integer, text, text) is
-'Records the withdrawal of a task, which _is_withdrawn() reads. new_status is null if the task is deleted, or goes on running.';
-
+-- Returns how the audit names a dedupe key.
 create or replace function rdq._key_filter(dedupe_key text) returns jsonb
 language sql stable
 return jsonb_build_object('dedupe_key', rdq._clip_message(dedupe_key));
 
-comment on function rdq._key_filter(text) is 'Returns how the audit names a dedupe key.';
-
+-- Returns the rows of the audit that record the withdrawal of a task with this id.
 create or replace function rdq._withdrawals(task_id uuid) returns setof rdq.audit
 language sql stable
 -- Inlined. Reads audit_by_task.
@@ -340,8 +324,8 @@ as $$
   select a.* from rdq.audit a where a.task_id = _withdrawals.task_id and (a.action = 'withdraw') is true
 $$;
 
-comment on function rdq._withdrawals(uuid) is 'Returns the rows of the audit that record the withdrawal of a task with this id.';
-
+-- Tells whether a task was withdrawn in this life. It may be live still, if it was running then. A null life is that of its
+-- lease; if that has just ended, any life counts, because a task too many is better than a lost replacement.
 create or replace function rdq._is_withdrawn(task_id uuid, life integer) returns boolean
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -356,7 +340,3 @@ begin
   );
 end
 $$;
-
-comment on function rdq._is_withdrawn(uuid, integer) is
-'Tells whether a task was withdrawn in this life. It may be live still, if it was running then. A null life is that of its lease; if
-that has just ended, any life counts, because a task too many is better than a lost replacement.';

@@ -1,6 +1,7 @@
 -- The audit of an erasure. This is the one place that changes rows of the audit: it removes payloads and masks terms, and leaves who
 -- did what, when, and to how many.
 
+-- Returns a row of the audit without the terms, and without its task's contents if that is erased.
 create or replace function rdq._erased_entry(entry rdq.audit, is_traced boolean, pattern text) returns rdq.audit
 language plpgsql stable
 as $$
@@ -13,8 +14,7 @@ begin
 end
 $$;
 
-comment on function rdq._erased_entry(rdq.audit, boolean, text) is 'Returns a row of the audit without the terms, and without its task''s contents if that is erased.';
-
+-- Does the work of _erased_entry() for one column.
 create or replace function rdq._erased_values(record jsonb, is_traced boolean, pattern text) returns jsonb
 language sql stable
 -- The keys stay, so that the row is still known as an edit.
@@ -24,8 +24,7 @@ return rdq._masked_record(record, pattern) || (
   where record -> k.key <> 'null' and (is_traced or k.key = 'payload' and rdq._readable(decode(record ->> 'payload', 'base64')) collate "C" ~ pattern)
 );
 
-comment on function rdq._erased_values(jsonb, boolean, text) is 'Does the work of _erased_entry() for one column.';
-
+-- Returns the ids of the rows of the audit that an erasure has to change.
 create or replace function rdq._entries_to_erase(task_ids uuid[], sieves bytea[], pattern text, patterns text[]) returns bigint[]
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -45,8 +44,7 @@ begin
 end
 $$;
 
-comment on function rdq._entries_to_erase(uuid[], bytea[], text, text[]) is 'Returns the ids of the rows of the audit that an erasure has to change.';
-
+-- Writes the rows of the audit that record an erasure.
 create or replace function rdq._audit_erasure(task_ids uuid[], queues text[], entries bigint[], traced uuid[], reason text, counts jsonb) returns void
 language sql
 as $$
@@ -66,8 +64,7 @@ as $$
   order by t.queue
 $$;
 
-comment on function rdq._audit_erasure(uuid[], text[], bigint[], uuid[], text, jsonb) is 'Writes the rows of the audit that record an erasure.';
-
+-- Changes these rows of the audit. The caller has audited the erasure.
 create or replace function rdq._erase_entries(entries bigint[], task_ids uuid[], pattern text, patterns text[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -87,5 +84,3 @@ begin
   perform set_config('rdq.erasing', '', true);
 end
 $$;
-
-comment on function rdq._erase_entries(bigint[], uuid[], text, text[]) is 'Changes these rows of the audit. The caller has audited the erasure.';

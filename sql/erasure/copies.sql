@@ -1,5 +1,6 @@
 -- Copies: what rdq has made of a task outside of its own rows, and can find without a term.
 
+-- Returns the ids of the events that describe one of the tasks.
 create or replace function rdq._events_about(task_ids uuid[]) returns uuid[]
 language plpgsql stable
 -- Runs with the settings of _erase().
@@ -15,8 +16,7 @@ begin
 end
 $$;
 
-comment on function rdq._events_about(uuid[]) is 'Returns the ids of the events that describe one of the tasks.';
-
+-- Returns the errors of tasks as an event about a whole cause would quote them.
 create or replace function rdq._quotes_of(task_ids uuid[]) returns text[]
 language plpgsql stable
 -- Runs with the settings of _erase().
@@ -34,8 +34,7 @@ begin
 end
 $$;
 
-comment on function rdq._quotes_of(uuid[]) is 'Returns the errors of tasks as an event about a whole cause would quote them.';
-
+-- Masks these quotes in the text of an event.
 create or replace function rdq._without_quotes(content text, quotes text[]) returns text
 language plpgsql immutable
 as $$
@@ -49,8 +48,7 @@ begin
 end
 $$;
 
-comment on function rdq._without_quotes(text, text[]) is 'Masks these quotes in the text of an event.';
-
+-- Masks the errors of erased tasks of these queues, and the terms, in the events that remain and in what later ones are made of.
 create or replace function rdq._mask_events(quotes text[], queues text[], sieves bytea[], pattern text, patterns text[]) returns jsonb
 language plpgsql
 -- Runs with the settings of _erase().
@@ -94,9 +92,7 @@ begin
 end
 $$;
 
-comment on function rdq._mask_events(text[], text[], bytea[], text, text[]) is
-'Masks the errors of erased tasks of these queues, and the terms, in the events that remain and in what later ones are made of.';
-
+-- Returns an event without the quotes and the terms.
 create or replace function rdq._masked_event(event jsonb, quotes text[], queues text[], pattern text, patterns text[]) returns jsonb
 language plpgsql stable
 as $$
@@ -112,8 +108,7 @@ begin
 end
 $$;
 
-comment on function rdq._masked_event(jsonb, text[], text[], text, text[]) is 'Returns an event without the quotes and the terms.';
-
+-- Removes the unsent events of tasks that are gone, and what redrives have kept of them or for them.
 create or replace function rdq._erase_copies(task_ids uuid[]) returns jsonb
 language plpgsql
 -- Runs with the settings of _erase().
@@ -140,8 +135,7 @@ begin
 end
 $$;
 
-comment on function rdq._erase_copies(uuid[]) is 'Removes the unsent events of tasks that are gone, and what redrives have kept of them or for them.';
-
+-- Removes the patches that were made for tasks that are gone, unless another task still needs them.
 create or replace function rdq._erase_patches(task_ids uuid[]) returns jsonb
 language plpgsql
 -- Runs with the settings of _erase().
@@ -160,12 +154,9 @@ begin
 end
 $$;
 
-comment on function rdq._erase_patches(uuid[]) is 'Removes the patches that were made for tasks that are gone, unless another task still needs them.';
-
+-- Tells whether a run may yet apply its edit to a task that exists.
 create or replace function rdq._needs_edit(run rdq.run) returns boolean
 language sql stable
 return run.state not in ('DONE', 'CANCELLED') and exists (
   select from rdq.batch b, unnest(b.task_ids) g (id) where b.run_id = run.run_id and (select true from rdq.task t where t.id = g.id)
 );
-
-comment on function rdq._needs_edit(rdq.run) is 'Tells whether a run may yet apply its edit to a task that exists.';

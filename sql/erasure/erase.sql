@@ -84,6 +84,7 @@ A call reads all tasks, and with terms all attempts and the audit. Run it in a r
 
 Errors: RD002, RD004, RD007, RD010.';
 
+-- Does the work of rdq.erase_many.
 create or replace function rdq._erase(
   task_ids uuid[], terms text[], reason text, out erased bigint, out events bigint, out unknown bigint, out masked jsonb, out kept jsonb
 )
@@ -158,8 +159,7 @@ begin
 end
 $$;
 
-comment on function rdq._erase(uuid[], text[], text) is 'Does the work of rdq.erase_many.';
-
+-- Locks what represents each task, whatever its status, and returns the ids of those that exist.
 create or replace function rdq._lock_tasks(task_ids uuid[]) returns uuid[]
 language plpgsql
 set enable_seqscan = off
@@ -194,8 +194,7 @@ begin
 end
 $$;
 
-comment on function rdq._lock_tasks(uuid[]) is 'Locks what represents each task, whatever its status, and returns the ids of those that exist.';
-
+-- Cancels and purges tasks that the caller has locked.
 create or replace function rdq._remove_tasks(task_ids uuid[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -218,8 +217,7 @@ begin
 end
 $$;
 
-comment on function rdq._remove_tasks(uuid[]) is 'Cancels and purges tasks that the caller has locked.';
-
+-- Adds up objects of counts by their keys, and leaves out zeros.
 create or replace function rdq._added(counts jsonb[]) returns jsonb
 language sql immutable
 as $$
@@ -227,5 +225,3 @@ as $$
   from (select e.key, sum(e.value::bigint) as total from unnest(counts) c (count), jsonb_each(c.count) e group by e.key) s
   where s.total > 0
 $$;
-
-comment on function rdq._added(jsonb[]) is 'Adds up objects of counts by their keys, and leaves out zeros.';

@@ -1,5 +1,6 @@
 -- Kept: what an erasure has not read, and what still has a term or may have it. An erasure is complete only if this list is empty.
 
+-- Lists the queues and payloads that cannot be read, and the other tasks that were submitted with a term.
 create or replace function rdq._kept_tasks(sieves bytea[], word text, whole text, but_for uuid[], patterns text[]) returns jsonb
 language plpgsql stable
 -- Runs with the settings of _erase().
@@ -31,9 +32,7 @@ begin
 end
 $$;
 
-comment on function rdq._kept_tasks(bytea[], text, text, uuid[], text[]) is
-'Lists the queues and payloads that cannot be read, and the other tasks that were submitted with a term.';
-
+-- Adds to _kept_tasks() what masking has left, with doubts last.
 create or replace function rdq._kept(tasks jsonb, quoting uuid[], sieves bytea[], word text, patterns text[]) returns jsonb
 language sql stable
 as $$
@@ -67,5 +66,3 @@ as $$
     limit 100
   ))
 $$;
-
-comment on function rdq._kept(jsonb, uuid[], bytea[], text, text[]) is 'Adds to _kept_tasks() what masking has left, with doubts last.';

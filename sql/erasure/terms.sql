@@ -3,12 +3,12 @@
 -- Names that programs go by are never masked: those of queues, handlers, runners and versions, ids and fingerprints, and who did
 -- something. pgtap_tests/erasure declares for each column whether it is erased or harmless.
 
+-- Returns a text without the terms of a _term_regex().
 create or replace function rdq._masked(content text, pattern text) returns text
 language sql immutable
 return coalesce(regexp_replace(content collate "C", pattern, rdq._erasure_mark(), 'g'), content);
 
-comment on function rdq._masked(text, text) is 'Returns a text without the terms of a _term_regex().';
-
+-- Returns somebody's JSON without the terms, in keys and values.
 create or replace function rdq._masked(value jsonb, pattern text) returns jsonb
 language plpgsql stable
 as $$
@@ -25,8 +25,7 @@ begin
 end
 $$;
 
-comment on function rdq._masked(jsonb, text) is 'Returns somebody''s JSON without the terms, in keys and values.';
-
+-- Masks the terms in an object of rdq's own, such as a filter, and leaves its keys, counts, names and ids.
 create or replace function rdq._masked_record(record jsonb, pattern text) returns jsonb
 language sql stable
 return case when jsonb_typeof(record) = 'object' and record::text collate "C" ~ pattern then (
@@ -39,8 +38,7 @@ return case when jsonb_typeof(record) = 'object' and record::text collate "C" ~ 
   from jsonb_each(record) m
 ) else record end;
 
-comment on function rdq._masked_record(jsonb, text) is 'Masks the terms in an object of rdq''s own, such as a filter, and leaves its keys, counts, names and ids.';
-
+-- Masks the terms in columns of text, in the rows of the queues that match patterns.
 create or replace function rdq._mask_columns(relation text, columns text[], sieves bytea[], pattern text, patterns text[]) returns jsonb
 language plpgsql
 as $$
@@ -59,8 +57,7 @@ begin
 end
 $$;
 
-comment on function rdq._mask_columns(text, text[], bytea[], text, text[]) is 'Masks the terms in columns of text, in the rows of the queues that match patterns.';
-
+-- Returns the lanes with a doubtful name, such as customer-4711, that are the person's because they have only these tasks.
 create or replace function rdq._lanes_named_after(terms text[], task_ids uuid[]) returns text[]
 language plpgsql stable
 -- Runs with the settings of _erase().
@@ -77,9 +74,8 @@ begin
 end
 $$;
 
-comment on function rdq._lanes_named_after(text[], uuid[]) is
-'Returns the lanes with a doubtful name, such as customer-4711, that are the person''s because they have only these tasks.';
-
+-- Returns the masked stack of an attempt, but only if masking its template and its message does not give that. A term may begin
+-- in the one and end in the other.
 create or replace function rdq._stack_masked_whole(attempt rdq.attempt, sieves bytea[], pattern text) returns setof text
 language sql stable
 -- Inlined.
@@ -96,10 +92,7 @@ as $$
   end
 $$;
 
-comment on function rdq._stack_masked_whole(rdq.attempt, bytea[], text) is
-'Returns the masked stack of an attempt, but only if masking its template and its message does not give that. A term may begin
-in the one and end in the other.';
-
+-- Returns the ids of the tasks that have a term in an error.
 create or replace function rdq._tasks_quoting(sieves bytea[], pattern text, patterns text[]) returns uuid[]
 language plpgsql stable
 -- Runs with the settings of _erase().
@@ -119,8 +112,7 @@ begin
 end
 $$;
 
-comment on function rdq._tasks_quoting(bytea[], text, text[]) is 'Returns the ids of the tasks that have a term in an error.';
-
+-- Masks the terms in the errors of the tasks that remain, which the caller has locked.
 create or replace function rdq._mask_history(quoting uuid[], sieves bytea[], pattern text, patterns text[]) returns jsonb
 language plpgsql
 -- Runs with the settings of _erase().
@@ -167,8 +159,7 @@ begin
 end
 $$;
 
-comment on function rdq._mask_history(uuid[], bytea[], text, text[]) is 'Masks the terms in the errors of the tasks that remain, which the caller has locked.';
-
+-- Masks the terms in runs, notes and reasons. Forgets the settings of an empty lane that is named after one.
 create or replace function rdq._mask_state(sieves bytea[], pattern text, patterns text[]) returns jsonb
 language plpgsql
 -- Runs with the settings of _erase().
@@ -223,5 +214,3 @@ begin
   ));
 end
 $$;
-
-comment on function rdq._mask_state(bytea[], text, text[]) is 'Masks the terms in runs, notes and reasons. Forgets the settings of an empty lane that is named after one.';

@@ -4,6 +4,8 @@
 -- A handler has exactly the rights and the search_path of the caller. So nothing on the way to it is security definer, or has a
 -- search_path of its own.
 
+-- Calls the function of a handler. The outcome is SUCCEEDS, FAILS, or UNROUTABLE if nothing was called and the task is for a
+-- newer worker. It also catches a cancel and a timeout, so the caller must pass the failure to _pass_on_cancel().
 create or replace function rdq._call_handler(
   handlers text, handler text, payload bytea, task_id uuid, is_event boolean, is_edited boolean, checks_deferred boolean,
   out outcome text, out failure jsonb
@@ -46,10 +48,7 @@ begin
 end
 $$;
 
-comment on function rdq._call_handler(text, text, bytea, uuid, boolean, boolean, boolean) is
-'Calls the function of a handler. The outcome is SUCCEEDS, FAILS, or UNROUTABLE if nothing was called and the task is for a newer worker.
-It also catches a cancel and a timeout, so the caller must pass the failure to _pass_on_cancel().';
-
+-- Raises a cancel or a timeout that has ended a handler. Both mean the whole statement, and a timeout fires only once.
 create or replace function rdq._pass_on_cancel(failure jsonb) returns void
 language plpgsql
 set search_path = pg_catalog, pg_temp
@@ -61,15 +60,12 @@ begin
 end
 $$;
 
-comment on function rdq._pass_on_cancel(jsonb) is
-'Raises a cancel or a timeout that has ended a handler. Both mean the whole statement, and a timeout fires only once.';
-
+-- Returns the failure of a payload that does not fit its function; null for null.
 create or replace function rdq._payload_failure(problem text) returns jsonb
 language sql immutable strict
 return jsonb_build_object('type', 'sql.22023', 'message', problem, 'class', 'PERMANENT');
 
-comment on function rdq._payload_failure(text) is 'Returns the failure of a payload that does not fit its function; null for null.';
-
+-- Returns the failure of an error of PostgreSQL, whose code is a SQLSTATE.
 create or replace function rdq._sql_failure(code text, message text, context text, relation text, violated text) returns jsonb
 language plpgsql immutable
 set search_path = pg_catalog, pg_temp
@@ -88,8 +84,7 @@ begin
 end
 $$;
 
-comment on function rdq._sql_failure(text, text, text, text, text) is 'Returns the failure of an error of PostgreSQL, whose code is a SQLSTATE.';
-
+-- Returns the functions and lines in the context of a handler's error, the innermost first.
 create or replace function rdq._sql_stack(context text) returns text
 language plpgsql immutable
 set search_path = pg_catalog, pg_temp
@@ -109,5 +104,3 @@ begin
   return array_to_string(frames, E'\n');
 end
 $$;
-
-comment on function rdq._sql_stack(text) is 'Returns the functions and lines in the context of a handler''s error, the innermost first.';

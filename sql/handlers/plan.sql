@@ -5,6 +5,7 @@
 --
 -- Viewers read failures, but may not read payloads. So a message names arguments and types, and never a value.
 
+-- Refuses (RD002, RD003, RD007) a schema whose functions the caller must not run as handlers.
 create or replace function rdq._check_handlers(handlers text) returns void
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
@@ -29,8 +30,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_handlers(text) is 'Refuses (RD002, RD003, RD007) a schema whose functions the caller must not run as handlers.';
-
+-- Returns the function of a handler, or says why the schema has none that the caller can run.
 create or replace function rdq._find_handler(handlers text, handler text, out function_id oid, out problem text)
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
@@ -58,8 +58,7 @@ begin
 end
 $$;
 
-comment on function rdq._find_handler(text, text) is 'Returns the function of a handler, or says why the schema has none that the caller can run.';
-
+-- Returns the arguments of a handler's function in their order, each also as the definition of a column.
 create or replace function rdq._arguments_of(function_id oid) returns table (name text, type_id oid, definition text, is_required boolean)
 language sql stable
 -- Inlined.
@@ -74,8 +73,8 @@ as $$
   where p.oid = function_id
 $$;
 
-comment on function rdq._arguments_of(oid) is 'Returns the arguments of a handler''s function in their order, each also as the definition of a column.';
-
+-- Returns the statement that calls a handler, with the arguments as its parameter. Otherwise the finding is no_handler,
+-- no_argument or misfit, and problem says it in words.
 create or replace function rdq._plan_call(
   handlers text, handler text, payload bytea, is_event boolean,
   out function_id oid, out arguments jsonb, out statement text, out finding text, out problem text
@@ -125,10 +124,7 @@ begin
 end
 $$;
 
-comment on function rdq._plan_call(text, text, bytea, boolean) is
-'Returns the statement that calls a handler, with the arguments as its parameter. Otherwise the finding is no_handler, no_argument or
-misfit, and problem says it in words.';
-
+-- Says which of the arguments cannot be converted to its type; null if all can.
 create or replace function rdq._misfit(function_id oid, arguments jsonb) returns text
 language plpgsql
 -- Not with its own search_path: the check of a domain must find what it found in the call.
@@ -148,5 +144,3 @@ begin
   return null;
 end
 $$;
-
-comment on function rdq._misfit(oid, jsonb) is 'Says which of the arguments cannot be converted to its type; null if all can.';

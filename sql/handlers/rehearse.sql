@@ -51,6 +51,8 @@ Sequences advance, and what a handler does outside the transaction is not undone
 
 Errors: RD002, RD003, RD007.';
 
+-- Returns the ids, each once. Refuses (RD002, RD003, RD007) tasks that the caller may not read, and a patch that a redrive
+-- would refuse.
 create or replace function rdq._check_rehearsal(task_ids uuid[], patch jsonb) returns uuid[]
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -74,9 +76,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_rehearsal(uuid[], jsonb) is
-'Returns the ids, each once. Refuses (RD002, RD003, RD007) tasks that the caller may not read, and a patch that a redrive would refuse.';
-
+-- Rehearses one task. Returns what _call_handler() does, or REDACTED.
 create or replace function rdq._call_and_undo(handlers text, task_id uuid, patch jsonb, out outcome text, out failure jsonb)
 language plpgsql
 as $$
@@ -98,8 +98,8 @@ exception when sqlstate 'RDUND' then
 end
 $$;
 
-comment on function rdq._call_and_undo(text, uuid, jsonb) is 'Rehearses one task. Returns what _call_handler() does, or REDACTED.';
-
+-- Returns a task as a worker would get it after a redrive with this patch; nulls if a part of its payload is hidden from the
+-- caller.
 create or replace function rdq._task_to_rehearse(
   task_id uuid, patch jsonb, out handler text, out payload bytea, out is_event boolean, out is_edited boolean
 )
@@ -121,9 +121,7 @@ begin
 end
 $$;
 
-comment on function rdq._task_to_rehearse(uuid, jsonb) is
-'Returns a task as a worker would get it after a redrive with this patch; nulls if a part of its payload is hidden from the caller.';
-
+-- Counts the rows that this transaction has written, by verb and table. Returns null if the server does not count them.
 create or replace function rdq._rows_written() returns jsonb
 language plpgsql
 set search_path = pg_catalog, pg_temp
@@ -156,9 +154,7 @@ begin
 end
 $$;
 
-comment on function rdq._rows_written() is
-'Counts the rows that this transaction has written, by verb and table. Returns null if the server does not count them.';
-
+-- Returns what was written between two results of _rows_written().
 create or replace function rdq._rows_between(before jsonb, after jsonb) returns jsonb
 language sql immutable strict
 return (
@@ -166,5 +162,3 @@ return (
   from jsonb_each_text(after) a, lateral (select a.value::bigint - coalesce((before ->> a.key)::bigint, 0)) n (rows)
   where n.rows > 0
 );
-
-comment on function rdq._rows_between(jsonb, jsonb) is 'Returns what was written between two results of _rows_written().';

@@ -3,6 +3,7 @@
 -- Only "reset all" undoes a setting whose name is unknown. So the caller's settings are noted before the first task, and set again after
 -- each. The functions that do so have no "set" clause, which would hide the caller's value of that setting.
 
+-- Returns the role of this session, and what it has set and could set again.
 create or replace function rdq._session_settings() returns jsonb
 language plpgsql
 as $$
@@ -22,8 +23,7 @@ begin
 end
 $$;
 
-comment on function rdq._session_settings() is 'Returns the role of this session, and what it has set and could set again.';
-
+-- Returns the settings that this session may have set: those that PostgreSQL lists, and those that a function or a policy reads.
 create or replace function rdq._setting_names() returns text[]
 language sql stable
 return array(
@@ -43,9 +43,7 @@ return array(
   cross join regexp_matches(c.code collate "C", E'current_setting\\s*\\(\\s*''(\\w+\\.[\\w.]+)''', 'gi') m (found)
 );
 
-comment on function rdq._setting_names() is
-'Returns the settings that this session may have set: those that PostgreSQL lists, and those that a function or a policy reads.';
-
+-- Undoes every "set" of this session but for the role, and sets the _session_settings() again.
 create or replace function rdq._restore_settings(settings jsonb) returns void
 language plpgsql
 as $$
@@ -56,5 +54,3 @@ begin
   where s.key not in ('session_authorization', 'role');
 end
 $$;
-
-comment on function rdq._restore_settings(jsonb) is 'Undoes every "set" of this session but for the role, and sets the _session_settings() again.';

@@ -92,6 +92,8 @@ with its success, so it happens exactly once. Call it as a statement of its own,
 
 Errors: RD001, RD002, RD003, RD004, RD007, 2D000.';
 
+-- Claims a task, calls its handler and reports. The outcome is that of _call_handler(), LOST if the claim was lost before the
+-- call, or null if no task was due.
 create or replace procedure rdq._work_on_one(
   queues text[], handlers text, runner text, code_version text, settings jsonb, out handler text, out outcome text, out failure jsonb
 )
@@ -146,16 +148,12 @@ begin
 end
 $$;
 
-comment on procedure rdq._work_on_one(text[], text, text, text, jsonb) is
-'Claims a task, calls its handler and reports. The outcome is that of _call_handler(), LOST if the claim was lost before the call, or
-null if no task was due.';
-
+-- Returns the name under which a call of rdq.work claims.
 create or replace function rdq._sql_runner(pid integer, began_at timestamptz) returns text
 language sql stable
 return format('rdq.work-%s-%s', pid, floor(extract(epoch from began_at)));
 
-comment on function rdq._sql_runner(integer, timestamptz) is 'Returns the name under which a call of rdq.work claims.';
-
+-- Refuses (RD002, RD004) a span or an isolation level with which rdq.work cannot run.
 create or replace function rdq._check_work(span interval) returns void
 language plpgsql
 set search_path = pg_catalog, pg_temp
@@ -178,8 +176,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_work(interval) is 'Refuses (RD002, RD004) a span or an isolation level with which rdq.work cannot run.';
-
+-- Does the periodic work, and returns when it is due again.
 create or replace function rdq._upkeep_and_warn(queues text[]) returns timestamptz
 language plpgsql
 set search_path = pg_catalog, pg_temp
@@ -194,5 +191,3 @@ begin
   return clock_timestamp() + done.again_in;
 end
 $$;
-
-comment on function rdq._upkeep_and_warn(text[]) is 'Does the periodic work, and returns when it is due again.';

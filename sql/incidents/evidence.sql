@@ -1,5 +1,7 @@
 -- Evidence: what the record knows of a cause in each of its lanes, with the outcomes that no tick has read. standing.sql judges it.
 
+-- Returns the evidence of a cause in its largest lanes in one queue. If no lane is found, it has one row whose lanes is 0; but none
+-- for a queue that the filter does not name, and that has never had the cause.
 create or replace function rdq._evidence_by_lane(filter jsonb, queue text, fingerprints text[], most integer)
 returns table (lane text, known rdq._evidence, at_least boolean, lanes bigint)
 language plpgsql stable
@@ -131,10 +133,7 @@ begin
 end
 $$;
 
-comment on function rdq._evidence_by_lane(jsonb, text, text[], integer) is
-'Returns the evidence of a cause in its largest lanes in one queue. If no lane is found, it has one row whose lanes is 0; but none
-for a queue that the filter does not name, and that has never had the cause.';
-
+-- Adds what the incidents of one cause at one destination know. The one that has failed last comes first.
 create or replace function rdq._with_incidents(known rdq._evidence, incidents rdq.incident_record[]) returns rdq._evidence
 language plpgsql stable
 as $$
@@ -177,9 +176,7 @@ begin
 end
 $$;
 
-comment on function rdq._with_incidents(rdq._evidence, rdq.incident_record[]) is
-'Adds what the incidents of one cause at one destination know. The one that has failed last comes first.';
-
+-- Returns some dead letters of a fingerprint, in one lane or in any.
 create or replace function rdq._cause_letters(queue text, fingerprint text, lane_id uuid, most integer) returns setof rdq.dead
 language plpgsql stable
 set enable_seqscan = off
@@ -201,8 +198,7 @@ begin
 end
 $$;
 
-comment on function rdq._cause_letters(text, text, uuid, integer) is 'Returns some dead letters of a fingerprint, in one lane or in any.';
-
+-- Returns some dead letters of an incident, but no cancelled one.
 create or replace function rdq._incident_letters(i rdq.incident_record, most integer) returns setof rdq.dead
 language sql stable
 as $$
@@ -211,9 +207,7 @@ as $$
   where d.reason <> 'CANCELLED' and (d.lane_id is null) = (i.lane is null)
 $$;
 
-comment on function rdq._incident_letters(rdq.incident_record, integer) is
-'Returns some dead letters of an incident, but no cancelled one.';
-
+-- Adds the versions under which a cause has killed, and the latest other one that runners have or that ran one of the latest tasks.
 create or replace function rdq._with_versions(known rdq._evidence, latest uuid[]) returns rdq._evidence
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -256,9 +250,7 @@ begin
 end
 $$;
 
-comment on function rdq._with_versions(rdq._evidence, uuid[]) is
-'Adds the versions under which a cause has killed, and the latest other one that runners have or that ran one of the latest tasks.';
-
+-- Returns the live runners of a queue that have given a code version.
 create or replace function rdq._versioned_runners(queue text) returns setof rdq.runner
 language sql stable
 as $$
@@ -267,5 +259,3 @@ as $$
   where r.seen_at > clock_timestamp() - interval '30 seconds' and r.code_version is not null
     and (r.queues is null or _versioned_runners.queue collate "C" = any (r.queues))
 $$;
-
-comment on function rdq._versioned_runners(text) is 'Returns the live runners of a queue that have given a code version.';

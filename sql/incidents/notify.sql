@@ -6,6 +6,7 @@
 --   HELD    the queue has sent five in ten minutes; the next more_causes (SUMMED) counts it, and it becomes COUNTED
 --   SENT    otherwise
 
+-- Writes an event about a cause into the outbox, if the rate limit allows it.
 create or replace function rdq._notify_about(incident rdq.incident_record, kind text, text text, fields jsonb, weight integer default 1)
 returns void
 language plpgsql
@@ -32,9 +33,7 @@ begin
 end
 $$;
 
-comment on function rdq._notify_about(rdq.incident_record, text, text, jsonb, integer) is
-'Writes an event about a cause into the outbox, if the rate limit allows it.';
-
+-- Counts the events of a kind and cause, up to five at least.
 create or replace function rdq._notified(incident rdq.incident_record, kind text, span interval) returns bigint
 language sql volatile
 return (
@@ -47,8 +46,7 @@ return (
   ) l
 );
 
-comment on function rdq._notified(rdq.incident_record, text, interval) is 'Counts the events of a kind and cause, up to five at least.';
-
+-- Counts how often a queue has done something within a span, up to five.
 create or replace function rdq._logged(queue text, action text, span interval) returns bigint
 language sql volatile
 return (
@@ -62,8 +60,8 @@ return (
   ) l
 );
 
-comment on function rdq._logged(text, text, interval) is 'Counts how often a queue has done something within a span, up to five.';
-
+-- Announces the incidents that these observations have started. A death counts if there is no earlier letter, or the end was
+-- announced.
 create or replace function rdq._notify_starts(queue text, facts rdq._fact[]) returns void
 language plpgsql
 -- Runs with the settings of _read_outcomes().
@@ -122,9 +120,7 @@ begin
 end
 $$;
 
-comment on function rdq._notify_starts(text, rdq._fact[]) is
-'Announces the incidents that these observations have started. A death counts if there is no earlier letter, or the end was announced.';
-
+-- Counts those of the last 30 tasks of an incident that wait for a retry.
 create or replace function rdq._still_retrying(incident rdq.incident_record) returns bigint
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -134,8 +130,7 @@ begin
 end
 $$;
 
-comment on function rdq._still_retrying(rdq.incident_record) is 'Counts those of the last 30 tasks of an incident that wait for a retry.';
-
+-- Marks incidents of one cause as announced, and sends one event for those whose outage has not sent this kind.
 create or replace function rdq._notify_start(kind text, first rdq.incident_record, incident_ids uuid[], facts rdq._fact[]) returns void
 language plpgsql
 -- Runs with the settings of _notify_starts().
@@ -226,29 +221,24 @@ begin
 end
 $$;
 
-comment on function rdq._notify_start(text, rdq.incident_record, uuid[], rdq._fact[]) is
-'Marks incidents of one cause as announced, and sends one event for those whose outage has not sent this kind.';
-
+-- Tells whether a person has stopped the recovery of a fingerprint.
 create or replace function rdq._recovery_is_stopped(incident rdq.incident_record) returns boolean
 language sql stable
 return (select c.stopped_at from rdq.recovery_cause c where c.queue = incident.queue and c.fingerprint = incident.fingerprint) is not null;
 
-comment on function rdq._recovery_is_stopped(rdq.incident_record) is 'Tells whether a person has stopped the recovery of a fingerprint.';
-
+-- Returns an error as a line of a message; null if there is none.
 create or replace function rdq._error_for_chat(error_type text, message text) returns text
 language sql stable
 return E'\n' || rdq._quoted_for_chat(nullif(concat_ws(': ', error_type, message), ''));
 
-comment on function rdq._error_for_chat(text, text) is 'Returns an error as a line of a message; null if there is none.';
-
+-- Names up to five lanes, to follow the name of their queue; null if there are none.
 create or replace function rdq._lanes_for_chat(lanes text[]) returns text
 language sql stable
 return case cardinality(lanes) when 1 then ', lane ' else ', lanes ' end
   || (select string_agg(rdq._quoted_for_chat(l.lane), ', ') from unnest(lanes[:5]) l (lane))
   || case when cardinality(lanes) > 5 then ' and more' else '' end;
 
-comment on function rdq._lanes_for_chat(text[]) is 'Names up to five lanes, to follow the name of their queue; null if there are none.';
-
+-- Announces how many announcements were held back, at most once in ten minutes.
 create or replace function rdq._count_held(queue text) returns void
 language plpgsql
 -- Runs with the settings of _watch_incidents().
@@ -275,5 +265,3 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._count_held(text) is 'Announces how many announcements were held back, at most once in ten minutes.';

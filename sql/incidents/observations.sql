@@ -5,20 +5,18 @@
 -- and the last are read. Some are needed whatever the flood, and then the tick lags: one death of each cause and lane, one success in
 -- each lane that has an incident, and all that recovery may follow.
 
+-- Returns the id of a lane; tasks without one count as a lane for each handler.
 create or replace function rdq._destination(queue text, lane_id uuid, handler text) returns uuid
 language sql stable
 -- It looks like the id of a lane, so the destinations of a queue are neighbours in an index.
 return coalesce(lane_id, rdq._lane_id(queue, E'\n' || handler));
 
-comment on function rdq._destination(text, uuid, text) is
-'Returns the id of a lane; tasks without one count as a lane for each handler.';
-
+-- Returns the id of the incident of a fingerprint at a destination.
 create or replace function rdq._incident_id(destination uuid, fingerprint text) returns uuid
 language sql stable
 return left(encode(sha256(uuid_send(destination) || convert_to(fingerprint, 'UTF8')), 'hex'), 32)::uuid;
 
-comment on function rdq._incident_id(uuid, text) is 'Returns the id of the incident of a fingerprint at a destination.';
-
+-- Returns the tasks of some notes. A low rank is read first. every is that of a queue that recovers.
 create or replace function rdq._noted_tasks(notes rdq.outcome[], every interval)
 returns table (note bigint, at timestamptz, kind text, died_at timestamptz, task_id uuid, error text, rank bigint, is_needed boolean)
 language sql stable
@@ -40,9 +38,7 @@ as $$
   ) e
 $$;
 
-comment on function rdq._noted_tasks(rdq.outcome[], interval) is
-'Returns the tasks of some notes. A low rank is read first. every is that of a queue that recovers.';
-
+-- Deletes and returns the oldest notes of a queue, which have about `most` tasks that are needed.
 create or replace function rdq._take_notes(queue text, every interval, most integer, out notes rdq.outcome[], out has_more boolean)
 language plpgsql
 -- Runs with the settings of _read_outcomes().
@@ -80,9 +76,7 @@ begin
 end
 $$;
 
-comment on function rdq._take_notes(text, interval, integer) is
-'Deletes and returns the oldest notes of a queue, which have about `most` tasks that are needed.';
-
+-- Returns the observations of the tasks that are needed, and of a sample of all.
 create or replace function rdq._observations(queue text, outcomes rdq.outcome[], every interval, sample integer) returns rdq._fact[]
 language plpgsql stable
 set enable_seqscan = off
@@ -204,9 +198,7 @@ begin
 end
 $$;
 
-comment on function rdq._observations(text, rdq.outcome[], interval, integer) is
-'Returns the observations of the tasks that are needed, and of a sample of all.';
-
+-- Returns the code version of the task's last attempt before this one that says something about its code.
 create or replace function rdq._version_before(attempt rdq.attempt, settings rdq.queue) returns text
 language plpgsql stable
 -- Runs with the settings of _observations().
@@ -223,6 +215,3 @@ begin
   );
 end
 $$;
-
-comment on function rdq._version_before(rdq.attempt, rdq.queue) is
-'Returns the code version of the task''s last attempt before this one that says something about its code.';

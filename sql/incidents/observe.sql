@@ -7,6 +7,7 @@
 --   blocked   it has failed of another, and that is an outage
 --   healed    it has succeeded
 
+-- Returns how many tasks have failed in a row, after one more failure.
 create or replace function rdq._streak_after(streak integer, follows_success boolean, adds_task boolean) returns integer
 language plpgsql immutable
 as $$
@@ -23,15 +24,14 @@ begin
 end
 $$;
 
-comment on function rdq._streak_after(integer, boolean, boolean) is 'Returns how many tasks have failed in a row, after one more failure.';
-
+-- Tells whether an error would have happened under any code version.
 create or replace function rdq._meets_outage(blames_destination boolean, error_class text, is_extra boolean) returns boolean
 language sql immutable
 -- Inlined. A refusal may also come from our own address or key. So if a person redrives after a deploy, it does speak of the code.
 return (blames_destination and (error_class <> 'PERMANENT' or is_extra)) is true;
 
-comment on function rdq._meets_outage(boolean, text, boolean) is 'Tells whether an error would have happened under any code version.';
-
+-- Tells whether an attempt tests a fix: its task was sent again or has succeeded, under another version than one that it has
+-- failed under.
 create or replace function rdq._tries_fix(observation rdq._fact) returns boolean
 language sql immutable
 -- Inlined.
@@ -41,9 +41,7 @@ return observation.code_version <> any (observation.versions)
   and not rdq._meets_outage(observation.blames_destination, observation.error_class, observation.is_extra)
   and observation.outcome <> 'blocked';
 
-comment on function rdq._tries_fix(rdq._fact) is
-'Tells whether an attempt tests a fix: its task was sent again or has succeeded, under another version than one that it has failed under.';
-
+-- Tells whether the success of one of a cause's tasks takes back the verdict that its fix has failed.
 create or replace function rdq._outweighs_failed_fix(
   succeeded_at timestamptz, succeeded_under text, fix_failed_at timestamptz, fix_version text, fix_was_probed boolean
 ) returns boolean
@@ -61,9 +59,7 @@ begin
 end
 $$;
 
-comment on function rdq._outweighs_failed_fix(timestamptz, text, timestamptz, text, boolean) is
-'Tells whether the success of one of a cause''s tasks takes back the verdict that its fix has failed.';
-
+-- Adds an attempt that has failed of the incident's own cause.
 create or replace function rdq._with_failure(
   incident rdq.incident_record, failure rdq._fact, last_success_at timestamptz, had_worked boolean
 ) returns rdq.incident_record
@@ -100,9 +96,7 @@ begin
 end
 $$;
 
-comment on function rdq._with_failure(rdq.incident_record, rdq._fact, timestamptz, boolean) is
-'Adds an attempt that has failed of the incident''s own cause.';
-
+-- Counts an attempt that tests a fix.
 create or replace function rdq._with_tried_fix(incident rdq.incident_record, observation rdq._fact) returns rdq.incident_record
 language plpgsql immutable
 as $$
@@ -130,8 +124,7 @@ begin
 end
 $$;
 
-comment on function rdq._with_tried_fix(rdq.incident_record, rdq._fact) is 'Counts an attempt that tests a fix.';
-
+-- Adds the success of a task that had the incident's cause.
 create or replace function rdq._with_success(incident rdq.incident_record, success rdq._fact) returns rdq.incident_record
 language plpgsql immutable
 as $$
@@ -154,8 +147,8 @@ begin
 end
 $$;
 
-comment on function rdq._with_success(rdq.incident_record, rdq._fact) is 'Adds the success of a task that had the incident''s cause.';
-
+-- Returns an incident after an observation. last_success_at is the last success of its handler at its destination before that, and
+-- had_worked says whether there ever was one.
 create or replace function rdq._with_observation(
   incident rdq.incident_record, observation rdq._fact, last_success_at timestamptz, had_worked boolean
 ) returns rdq.incident_record
@@ -194,7 +187,3 @@ begin
   return incident;
 end
 $$;
-
-comment on function rdq._with_observation(rdq.incident_record, rdq._fact, timestamptz, boolean) is
-'Returns an incident after an observation. last_success_at is the last success of its handler at its destination before that, and
-had_worked says whether there ever was one.';

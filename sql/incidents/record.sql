@@ -3,6 +3,7 @@
 -- Only a tick that has the queue's row in rdq.incident_lock writes it, and no tick waits for that row. _incidents_after() writes
 -- nothing, so a reader can add the outcomes that no tick has read yet.
 
+-- Takes the right to write the incidents of a queue, and tells whether it did.
 create or replace function rdq._lock_incidents(queue text, waits boolean default false) returns boolean
 language plpgsql
 as $$
@@ -19,8 +20,7 @@ begin
 end
 $$;
 
-comment on function rdq._lock_incidents(text, boolean) is 'Takes the right to write the incidents of a queue, and tells whether it did.';
-
+-- Adds the row of a queue, unless another transaction is adding it.
 create or replace function rdq._try_add_incident_lock(queue text) returns void
 language plpgsql
 set lock_timeout = '1ms'
@@ -32,8 +32,7 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._try_add_incident_lock(text) is 'Adds the row of a queue, unless another transaction is adding it.';
-
+-- Returns the incidents that have failed last at a destination.
 create or replace function rdq._incidents_at(destination uuid, most integer default 1000) returns setof rdq.incident_record
 language sql stable
 -- Inlined. Reads incident_by_destination backwards.
@@ -41,8 +40,7 @@ as $$
   select i.* from rdq.incident_record i where i.destination = _incidents_at.destination order by i.reported_at desc limit most
 $$;
 
-comment on function rdq._incidents_at(uuid, integer) is 'Returns the incidents that have failed last at a destination.';
-
+-- Returns the incidents of a cause that have failed last.
 create or replace function rdq._incidents_of(queue text, cause text, most integer) returns setof rdq.incident_record
 language sql stable
 -- Inlined. Reads incident_by_cause backwards.
@@ -52,8 +50,7 @@ as $$
   order by i.reported_at desc limit most
 $$;
 
-comment on function rdq._incidents_of(text, text, integer) is 'Returns the incidents of a cause that have failed last.';
-
+-- Returns the incidents that some observations concern, as they are after these. It writes nothing.
 create or replace function rdq._incidents_after(queue text, observations rdq._fact[]) returns setof rdq.incident_record
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -110,9 +107,7 @@ begin
 end
 $$;
 
-comment on function rdq._incidents_after(text, rdq._fact[]) is
-'Returns the incidents that some observations concern, as they are after these. It writes nothing.';
-
+-- Returns an incident as it is before its first observation.
 create or replace function rdq._empty_incident(queue text, observation rdq._fact) returns rdq.incident_record
 language plpgsql stable
 -- Runs with the settings of _incidents_after().
@@ -147,8 +142,8 @@ begin
 end
 $$;
 
-comment on function rdq._empty_incident(text, rdq._fact) is 'Returns an incident as it is before its first observation.';
-
+-- Writes observations into the record. In a queue that announces or recovers, it also finds the cause and outage of each new
+-- incident.
 create or replace function rdq._record_observations(queue text, observations rdq._fact[], is_watched boolean) returns void
 language plpgsql
 -- Runs with the settings of _read_outcomes().
@@ -202,9 +197,7 @@ begin
 end
 $$;
 
-comment on function rdq._record_observations(text, rdq._fact[], boolean) is
-'Writes observations into the record. In a queue that announces or recovers, it also finds the cause and outage of each new incident.';
-
+-- Forgets incidents that have no task left, a day after their last attempt. The chat waits a week for an end.
 create or replace function rdq._expire_incidents(queue text, most integer) returns void
 language plpgsql
 -- Runs with the settings of _read_outcomes().
@@ -225,6 +218,3 @@ begin
   update rdq.incident_record i set expires_at = clock_timestamp() + interval '12 hours' where i.incident_id = any (due);
 end
 $$;
-
-comment on function rdq._expire_incidents(text, integer) is
-'Forgets incidents that have no task left, a day after their last attempt. The chat waits a week for an end.';

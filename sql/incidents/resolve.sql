@@ -6,6 +6,7 @@
 --
 -- Lanes that work again at the same time share a message. A cause with more than five lanes sends one an hour, and one for the last.
 
+-- Reviews the announced incidents that have changed, in queues with on_event.
 create or replace function rdq._watch_incidents(max_tasks integer, queues text[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -44,8 +45,7 @@ begin
 end
 $$;
 
-comment on function rdq._watch_incidents(integer, text[]) is 'Reviews the announced incidents that have changed, in queues with on_event.';
-
+-- Returns the open incidents of the same outage, the latest first.
 create or replace function rdq._outage(incident rdq.incident_record) returns setof rdq.incident_record
 language sql stable
 as $$
@@ -53,8 +53,7 @@ as $$
   where (i.outage_id = incident.outage_id or i.cause = incident.cause) and (i.announced_at is not null or i.state is not null)
 $$;
 
-comment on function rdq._outage(rdq.incident_record) is 'Returns the open incidents of the same outage, the latest first.';
-
+-- Sends the reminders of an outage. If it is over, this marks one of its incidents for _notify_end().
 create or replace function rdq._review_outage(incident rdq.incident_record) returns void
 language plpgsql
 -- Runs with the settings of _watch_incidents().
@@ -124,9 +123,7 @@ begin
 end
 $$;
 
-comment on function rdq._review_outage(rdq.incident_record) is
-'Sends the reminders of an outage. If it is over, this marks one of its incidents for _notify_end().';
-
+-- Announces the end of a cause in the lanes that are marked, unless these wait.
 create or replace function rdq._notify_end(incident rdq.incident_record) returns void
 language plpgsql
 -- Runs with the settings of _watch_incidents().
@@ -175,14 +172,12 @@ begin
 end
 $$;
 
-comment on function rdq._notify_end(rdq.incident_record) is 'Announces the end of a cause in the lanes that are marked, unless these wait.';
-
+-- Says what rdq knows of the successes of a queue. Behind a broker they are presumed.
 create or replace function rdq._success_in_words(queue text) returns text
 language sql stable
 return case when rdq._returns(queue) then 'sent back, and none returned' else 'delivered' end;
 
-comment on function rdq._success_in_words(text) is 'Says what rdq knows of the successes of a queue. Behind a broker they are presumed.';
-
+-- Announces what some incidents have delivered, and what is left. is_whole says that their cause is open in no other lane.
 create or replace function rdq._notify_state(kind text, incidents rdq.incident_record[], is_whole boolean) returns void
 language plpgsql
 -- Runs with the settings of _watch_incidents().
@@ -280,9 +275,7 @@ begin
 end
 $$;
 
-comment on function rdq._notify_state(text, rdq.incident_record[], boolean) is
-'Announces what some incidents have delivered, and what is left. is_whole says that their cause is open in no other lane.';
-
+-- Counts the dead letters that the causes of some incidents have at other destinations, up to about a thousand.
 create or replace function rdq._dead_elsewhere(incidents rdq.incident_record[]) returns table (letters bigint, at_least boolean)
 language plpgsql stable
 -- Runs with the settings of _watch_incidents().
@@ -309,9 +302,8 @@ begin
 end
 $$;
 
-comment on function rdq._dead_elsewhere(rdq.incident_record[]) is
-'Counts the dead letters that the causes of some incidents have at other destinations, up to about a thousand.';
-
+-- Counts the dead letters of other causes that are recovering at the destinations of some incidents, and have failed along with
+-- these: nothing succeeded there between their last failures.
 create or replace function rdq._dead_beside(incidents rdq.incident_record[]) returns bigint
 language plpgsql stable
 -- Runs with the settings of _watch_incidents().
@@ -333,7 +325,3 @@ begin
   );
 end
 $$;
-
-comment on function rdq._dead_beside(rdq.incident_record[]) is
-'Counts the dead letters of other causes that are recovering at the destinations of some incidents, and have failed along with these:
-nothing succeeded there between their last failures.';

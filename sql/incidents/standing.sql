@@ -120,6 +120,7 @@ comment on function rdq.cause_kind(uuid) is
 
 It is null for a task that has never failed, does not exist, or that you may not see. Errors: RD007.';
 
+-- Decides how a cause stands in a lane. cause_standing() lists the codes.
 create or replace function rdq._finding(known rdq._evidence, moment timestamptz) returns text
 language plpgsql stable
 as $$
@@ -162,8 +163,7 @@ begin
 end
 $$;
 
-comment on function rdq._finding(rdq._evidence, timestamptz) is 'Decides how a cause stands in a lane. cause_standing() lists the codes.';
-
+-- Returns one row: what a finding means, and its sentence.
 create or replace function rdq._standing(finding text, known rdq._evidence, moment timestamptz)
 returns table (standing text, evidence text, at timestamptz, code_version text, summary text)
 language sql stable
@@ -200,5 +200,3 @@ as $$
   ) s (finding, standing, evidence, at, code_version, words)
   where s.finding = _standing.finding
 $$;
-
-comment on function rdq._standing(text, rdq._evidence, timestamptz) is 'Returns one row: what a finding means, and its sentence.';

@@ -1,5 +1,6 @@
 -- Successes: a first attempt that succeeds leaves no row in rdq.outcome, so the end of an incident has to be looked for in the attempts.
 
+-- Returns a success of the handler at the destination since the last failure.
 create or replace function rdq._success_after(incident rdq.incident_record, looks integer default 200)
 returns table (at timestamptz, code_version text)
 language plpgsql stable rows 1
@@ -40,9 +41,7 @@ begin
 end
 $$;
 
-comment on function rdq._success_after(rdq.incident_record, integer) is
-'Returns a success of the handler at the destination since the last failure.';
-
+-- Returns some incidents whose handler has succeeded since they failed, unknown to the record.
 create or replace function rdq._working_again(queue text, since timestamptz) returns uuid[]
 language plpgsql stable
 -- Runs with the settings of _read_outcomes().
@@ -82,6 +81,3 @@ begin
   );
 end
 $$;
-
-comment on function rdq._working_again(text, timestamptz) is
-'Returns some incidents whose handler has succeeded since they failed, unknown to the record.';

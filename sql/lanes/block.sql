@@ -2,6 +2,7 @@
 --
 -- All of it asks _room(), the function by which claims decide, so it cannot tell another story than they do. It locks nothing.
 
+-- Returns what keeps a whole queue from starting a task now, if anything.
 create or replace function rdq._queue_block(settings rdq.queue) returns text
 language sql stable
 return case
@@ -9,8 +10,7 @@ return case
   when rdq._queue_slots(settings.queue, settings.max_running) <= 0 then 'queue_max_running'
 end;
 
-comment on function rdq._queue_block(rdq.queue) is 'Returns what keeps a whole queue from starting a task now, if anything.';
-
+-- Returns what keeps a lane from starting a task now, if anything.
 create or replace function rdq._lane_block(
   settings rdq.queue,
   lane_id uuid,
@@ -35,8 +35,7 @@ begin
 end
 $$;
 
-comment on function rdq._lane_block(rdq.queue, uuid) is 'Returns what keeps a lane from starting a task now, if anything.';
-
+-- Returns the causes of why_waiting(), those of the queue first.
 create or replace function rdq._causes_of_waiting(task_id uuid) returns table (cause text, until timestamptz)
 language plpgsql stable
 set enable_seqscan = off
@@ -86,8 +85,7 @@ begin
 end
 $$;
 
-comment on function rdq._causes_of_waiting(uuid) is 'Returns the causes of why_waiting(), those of the queue first.';
-
+-- Returns a task that has the dedupe key of this one, and whose handler may be running.
 create or replace function rdq._running_with_key(task_id uuid) returns uuid
 language sql stable
 as $$
@@ -100,5 +98,3 @@ as $$
   from rdq.task t
   where t.id = _running_with_key.task_id and t.dedupe_key is not null
 $$;
-
-comment on function rdq._running_with_key(uuid) is 'Returns a task that has the dedupe key of this one, and whose handler may be running.';

@@ -23,6 +23,7 @@
 -- breaker, and zero in one with a breaker, where the lane probes and ramps up afterwards. A service may ask for that every
 -- second, so a hold is neither in the audit nor an event.
 
+-- Returns a gate with its breaker in the state that the last attempts, or a Retry-After, call for. Writes nothing.
 create or replace function rdq._evaluate_breaker(settings rdq.queue, gate rdq.gate, moment timestamptz, hold_until timestamptz)
 returns rdq.gate
 language plpgsql stable
@@ -89,37 +90,28 @@ begin
 end
 $$;
 
-comment on function rdq._evaluate_breaker(rdq.queue, rdq.gate, timestamptz, timestamptz) is
-'Returns a gate with its breaker in the state that the last attempts, or a Retry-After, call for. Writes nothing.';
-
+-- Tells whether a count of refusals has just begun, or has reached the next of sample, twice that, four times that, and so on.
 create or replace function rdq._has_doubled(before bigint, after bigint, sample integer) returns boolean
 language sql immutable
 return before is null or floor(log(2, after::numeric / sample)) > floor(log(2, before::numeric / sample));
 
-comment on function rdq._has_doubled(bigint, bigint, integer) is
-'Tells whether a count of refusals has just begun, or has reached the next of sample, twice that, four times that, and so on.';
-
+-- Tells whether failures have opened a breaker, and no probe has succeeded since. A hold for Retry-After does not count.
 create or replace function rdq._is_tripped(gate rdq.gate) returns boolean
 language sql immutable
 return gate.open_until is not null and (gate.cooldown > interval '0') is true;
 
-comment on function rdq._is_tripped(rdq.gate) is
-'Tells whether failures have opened a breaker, and no probe has succeeded since. A hold for Retry-After does not count.';
-
+-- Returns the age from which an attempt no longer counts for a breaker.
 create or replace function rdq._breaker_memory() returns interval
 language sql immutable
 return interval '1 hour';
 
-comment on function rdq._breaker_memory() is 'Returns the age from which an attempt no longer counts for a breaker.';
-
+-- Tells whether a lane probes or ramps up once its wait is over. A quiet lane never fills a sample, so a ramp also ends by its
+-- age, even if no claim has stored that yet.
 create or replace function rdq._is_half_open(gate rdq.gate, moment timestamptz) returns boolean
 language sql stable
 return gate.cooldown is not null and (rdq._is_tripped(gate) or (gate.judged_from < moment - rdq._breaker_memory()) is not true);
 
-comment on function rdq._is_half_open(rdq.gate, timestamptz) is
-'Tells whether a lane probes or ramps up once its wait is over. A quiet lane never fills a sample, so a ramp also ends by its
-age, even if no claim has stored that yet.';
-
+-- Returns one row that counts the attempts by which a breaker judges. Each has failed, was refused or is healthy.
 create or replace function rdq._breaker_counts(settings rdq.queue, gate rdq.gate, moment timestamptz)
 returns table (attempts bigint, failed bigint, refused bigint, healthy bigint, first_start timestamptz, last_end timestamptz)
 language sql stable
@@ -143,9 +135,7 @@ as $$
   ) a
 $$;
 
-comment on function rdq._breaker_counts(rdq.queue, rdq.gate, timestamptz) is
-'Returns one row that counts the attempts by which a breaker judges. Each has failed, was refused or is healthy.';
-
+-- Returns how many more tasks a lane may start while it is probing or ramping up.
 create or replace function rdq._ramp_slots(settings rdq.queue, gate rdq.gate, moment timestamptz) returns integer
 language plpgsql stable
 as $$
@@ -158,9 +148,8 @@ begin
 end
 $$;
 
-comment on function rdq._ramp_slots(rdq.queue, rdq.gate, timestamptz) is
-'Returns how many more tasks a lane may start while it is probing or ramping up.';
-
+-- Returns due tickets for a lane that is probing or ramping up: first those that have failed least, and of these the oldest. A
+-- retry that one more failure would kill comes last.
 create or replace function rdq._probes(lane_id uuid, laned_from timestamptz, moment timestamptz, most integer) returns tid[]
 language plpgsql stable
 -- Runs with the settings of claim().
@@ -192,10 +181,8 @@ begin
 end
 $$;
 
-comment on function rdq._probes(uuid, timestamptz, timestamptz, integer) is
-'Returns due tickets for a lane that is probing or ramping up: first those that have failed least, and of these the oldest. A
-retry that one more failure would kill comes last.';
-
+-- Returns due tickets for a lane that is probing, if its last attempt was refused; else null. They are far from those that were
+-- refused: at the end of the line, and in turn with that, anywhere in it.
 create or replace function rdq._probes_after_refusal(lane_id uuid, laned_from timestamptz, moment timestamptz, most integer)
 returns tid[]
 language plpgsql stable
@@ -241,10 +228,7 @@ begin
 end
 $$;
 
-comment on function rdq._probes_after_refusal(uuid, timestamptz, timestamptz, integer) is
-'Returns due tickets for a lane that is probing, if its last attempt was refused; else null. They are far from those that were
-refused: at the end of the line, and in turn with that, anywhere in it.';
-
+-- Opens or closes the breakers of the lanes that a claim has locked, and returns the lanes with their gates as they are then.
 create or replace function rdq._switch_breakers(settings rdq.queue, lanes rdq._locked_lane[]) returns rdq._locked_lane[]
 language plpgsql
 -- Runs with the settings of claim().
@@ -267,9 +251,7 @@ begin
 end
 $$;
 
-comment on function rdq._switch_breakers(rdq.queue, rdq._locked_lane[]) is
-'Opens or closes the breakers of the lanes that a claim has locked, and returns the lanes with their gates as they are then.';
-
+-- Opens or closes the breaker of a gate that the caller has locked, if that is called for. Returns the gate.
 create or replace function rdq._switch_breaker(settings rdq.queue, gate rdq.gate, moment timestamptz, hold_until timestamptz)
 returns rdq.gate
 language plpgsql
@@ -296,9 +278,7 @@ begin
 end
 $$;
 
-comment on function rdq._switch_breaker(rdq.queue, rdq.gate, timestamptz, timestamptz) is
-'Opens or closes the breaker of a gate that the caller has locked, if that is called for. Returns the gate.';
-
+-- Opens or closes the breakers of lanes in which attempts have just ended. Skips gates that are locked.
 create or replace function rdq._review_breakers(lane_ids uuid[], has_failed boolean) returns void
 language plpgsql
 set enable_seqscan = off
@@ -333,9 +313,7 @@ begin
 end
 $$;
 
-comment on function rdq._review_breakers(uuid[], boolean) is
-'Opens or closes the breakers of lanes in which attempts have just ended. Skips gates that are locked.';
-
+-- Stops a lane for the longest wait that its failures ask of the whole lane.
 create or replace function rdq._hold_lanes(leases rdq.lease[], failures jsonb[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -373,9 +351,8 @@ begin
 end
 $$;
 
-comment on function rdq._hold_lanes(rdq.lease[], jsonb[]) is
-'Stops a lane for the longest wait that its failures ask of the whole lane.';
-
+-- Closes a breaker or ends a hold for an operator, which is always in the audit, and makes the breaker forget the attempts
+-- so far. Waits up to five seconds for a claim.
 create or replace function rdq._close_breaker(queue text, lane text, reason text) returns void
 language plpgsql
 set lock_timeout = '5s'
@@ -401,10 +378,8 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._close_breaker(text, text, text) is
-'Closes a breaker or ends a hold for an operator, which is always in the audit, and makes the breaker forget the attempts
-so far. Waits up to five seconds for a claim.';
-
+-- Announces that a gate has opened or closed, if the queue's notify is on (NOTIFY rdq_lane, with queue, lane, state, open_until
+-- and retry_after as JSON). Unless it is a hold, writes a row of the audit, and submits the event of a breaker that has opened.
 create or replace function rdq._announce_gate(before rdq.gate, after rdq.gate, moment timestamptz, is_hold boolean, reason text)
 returns void
 language plpgsql
@@ -432,10 +407,8 @@ begin
 end
 $$;
 
-comment on function rdq._announce_gate(rdq.gate, rdq.gate, timestamptz, boolean, text) is
-'Announces that a gate has opened or closed, if the queue''s notify is on (NOTIFY rdq_lane, with queue, lane, state, open_until
-and retry_after as JSON). Unless it is a hold, writes a row of the audit, and submits the event of a breaker that has opened.';
-
+-- Returns the setting "breaker" with its defaults, or null if it has an unknown key or a cap below its cooldown.
+-- Refuses (RD002) invalid values.
 create or replace function rdq._checked_breaker(value jsonb) returns jsonb
 language plpgsql immutable
 as $$
@@ -462,7 +435,3 @@ begin
   return case when value ->> 'cap' is null then checked || jsonb_build_object('cap', checked -> 'cooldown') end;
 end
 $$;
-
-comment on function rdq._checked_breaker(jsonb) is
-'Returns the setting "breaker" with its defaults, or null if it has an unknown key or a cap below its cooldown.
-Refuses (RD002) invalid values.';

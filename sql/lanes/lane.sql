@@ -72,6 +72,7 @@ it stops waiting. Use that for a handler that hangs.
 
 Errors: RD001, RD002, RD007, RD010.';
 
+-- Changes columns of a lane's row, and gives the lane a turn. Writes a row of the audit if anything has changed.
 create or replace function rdq._change_lane(action text, queue text, lane text, changes jsonb, reason text) returns void
 language plpgsql
 set lock_timeout = '5s'
@@ -101,21 +102,17 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._change_lane(text, text, text, jsonb, text) is
-'Changes columns of a lane''s row, and gives the lane a turn. Writes a row of the audit if anything has changed.';
-
+-- Returns what people have set for a lane, as the audit keeps it.
 create or replace function rdq._own_settings(own rdq.lane) returns jsonb
 language sql stable
 return jsonb_strip_nulls(to_jsonb(own)) - '{lane_id,queue,lane}'::text[];
 
-comment on function rdq._own_settings(rdq.lane) is 'Returns what people have set for a lane, as the audit keeps it.';
-
+-- Returns how the audit and notifications name a lane.
 create or replace function rdq._lane_filter(lane text) returns jsonb
 language sql stable
 return jsonb_build_object('lane', rdq._clip(lane, 1024));
 
-comment on function rdq._lane_filter(text) is 'Returns how the audit and notifications name a lane.';
-
+-- Returns the settings of set_lane() by the columns of rdq.lane. Refuses (RD002) unknown settings and invalid values.
 create or replace function rdq._checked_lane_settings(settings jsonb) returns jsonb
 language plpgsql immutable
 as $$
@@ -134,9 +131,7 @@ begin
 end
 $$;
 
-comment on function rdq._checked_lane_settings(jsonb) is
-'Returns the settings of set_lane() by the columns of rdq.lane. Refuses (RD002) unknown settings and invalid values.';
-
+-- Refuses (RD002) an invalid name of a lane.
 create or replace function rdq._check_lane(lane text) returns void
 language plpgsql immutable
 as $$
@@ -149,21 +144,17 @@ begin
 end
 $$;
 
-comment on function rdq._check_lane(text) is 'Refuses (RD002) an invalid name of a lane.';
-
+-- Tells whether a text is a valid name of a lane; null for null.
 create or replace function rdq._is_lane(lane text) returns boolean
 language sql immutable parallel safe
 return octet_length(lane) between 1 and 65536;
 
-comment on function rdq._is_lane(text) is 'Tells whether a text is a valid name of a lane; null for null.';
-
+-- Returns the lane of a new task: the one that was given, otherwise its handler if the queue says so.
 create or replace function rdq._lane_of(lane text, handler text, lane_by text) returns text
 language sql immutable parallel safe
 return case when lane is null and lane_by collate "C" = 'handler' then handler else lane end;
 
-comment on function rdq._lane_of(text, text, text) is
-'Returns the lane of a new task: the one that was given, otherwise its handler if the queue says so.';
-
+-- Returns the id of a lane; null for none. The empty name, which no lane has, stands for the whole queue.
 create or replace function rdq._lane_id(queue text, lane text) returns uuid
 language plpgsql stable strict parallel safe
 -- Strict and not inlined, so that it costs nothing for a task without a lane.
@@ -173,16 +164,12 @@ begin
 end
 $$;
 
-comment on function rdq._lane_id(text, text) is
-'Returns the id of a lane; null for none. The empty name, which no lane has, stands for the whole queue.';
-
+-- Returns how the ids of a queue's lanes begin, so that they are neighbours in an index. Two queues may share it.
 create or replace function rdq._lane_prefix(queue text) returns text
 language sql stable parallel safe
 return left(encode(sha256(convert_to(queue, 'UTF8')), 'hex'), 8);
 
-comment on function rdq._lane_prefix(text) is
-'Returns how the ids of a queue''s lanes begin, so that they are neighbours in an index. Two queues may share it.';
-
+-- Returns one row with the settings that apply to a lane: its own, otherwise those of its queue.
 create or replace function rdq._lane_settings(settings rdq.queue, lane_id uuid)
 returns table (
   max_running integer, per_second double precision, burst integer, quantum integer, weight integer, paused_until timestamptz,
@@ -203,9 +190,7 @@ as $$
   left join (select l.* from rdq.lane l where l.lane_id = _lane_settings.lane_id limit 1) l on true
 $$;
 
-comment on function rdq._lane_settings(rdq.queue, uuid) is
-'Returns one row with the settings that apply to a lane: its own, otherwise those of its queue.';
-
+-- Returns the name of a lane, from one of its tasks; null if none is left.
 create or replace function rdq._lane_name(lane_id uuid) returns text
 language plpgsql stable
 set enable_seqscan = off
@@ -232,8 +217,8 @@ begin
 end
 $$;
 
-comment on function rdq._lane_name(uuid) is 'Returns the name of a lane, from one of its tasks; null if none is left.';
-
+-- Returns the lanes of a queue that have a "waiting" task, a "dead" letter or a "blocking" one, in the order of their ids: all,
+-- or the next ones after an id.
 create or replace function rdq._lanes_with(kind text, queue text, after uuid default null, most integer default null) returns uuid[]
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -264,7 +249,3 @@ begin
   );
 end
 $$;
-
-comment on function rdq._lanes_with(text, text, uuid, integer) is
-'Returns the lanes of a queue that have a "waiting" task, a "dead" letter or a "blocking" one, in the order of their ids: all, or the
-next ones after an id.';

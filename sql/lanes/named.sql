@@ -3,6 +3,8 @@
 -- A lane may be paused or configured before it has a task, so an unknown name is no error. But one that was copied from a chat
 -- message would seem to work, and do nothing. It is refused and not corrected, because a message may show two lanes alike.
 
+-- Refuses (RD002) an invalid name of a lane, and one that only a chat message has. A null queue stands for all that the caller
+-- may see.
 create or replace function rdq._check_named_lane(queue text, lane text) returns void
 language plpgsql stable
 as $$
@@ -27,9 +29,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_named_lane(text, text) is
-'Refuses (RD002) an invalid name of a lane, and one that only a chat message has. A null queue stands for all that the caller may see.';
-
+-- Tells whether a lane of this name has tasks or settings in the queue, or for null in any, as far as the caller may see.
 create or replace function rdq._is_known_lane(queue text, lane text) returns boolean
 language sql stable
 as $$
@@ -42,9 +42,7 @@ as $$
   )
 $$;
 
-comment on function rdq._is_known_lane(text, text) is
-'Tells whether a lane of this name has tasks or settings in the queue, or for null in any, as far as the caller may see.';
-
+-- Raises a notice if a lane has no tasks, as when its name is misspelt.
 create or replace function rdq._warn_if_empty_lane(queue text, lane text) returns void
 language plpgsql stable
 as $$
@@ -54,5 +52,3 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._warn_if_empty_lane(text, text) is 'Raises a notice if a lane has no tasks, as when its name is misspelt.';

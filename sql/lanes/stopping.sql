@@ -11,6 +11,7 @@
 -- ticket: the task may be retried, redriven or purged meanwhile. A row that has expired counts for nothing, so no lane
 -- waits for the tick that deletes it.
 
+-- Keeps the slots of leases that the caller has taken, because their handlers may still run.
 create or replace function rdq._keep_slots(leases rdq.lease[]) returns void
 language sql
 as $$
@@ -21,8 +22,7 @@ as $$
   where l.expires_at < rdq._sent_from()
 $$;
 
-comment on function rdq._keep_slots(rdq.lease[]) is 'Keeps the slots of leases that the caller has taken, because their handlers may still run.';
-
+-- Renews the slots that are kept for these claims, as a heartbeat renews leases.
 create or replace function rdq._renew_slots(claim_tokens uuid[], lease interval, patterns text[]) returns void
 language plpgsql
 -- Runs with the settings of heartbeat().
@@ -41,8 +41,7 @@ begin
 end
 $$;
 
-comment on function rdq._renew_slots(uuid[], interval, text[]) is 'Renews the slots that are kept for these claims, as a heartbeat renews leases.';
-
+-- Frees the slots that are kept for these claims, because their handlers have ended.
 create or replace function rdq._free_slots(claim_tokens uuid[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -70,8 +69,7 @@ begin
 end
 $$;
 
-comment on function rdq._free_slots(uuid[]) is 'Frees the slots that are kept for these claims, because their handlers have ended.';
-
+-- Frees the kept slots of a lane for an operator, who has given the lane a turn. Skips those that are locked.
 create or replace function rdq._abandon_slots(queue text, lane text, reason text) returns void
 language plpgsql
 as $$
@@ -93,9 +91,7 @@ begin
 end
 $$;
 
-comment on function rdq._abandon_slots(text, text, text) is
-'Frees the kept slots of a lane for an operator, who has given the lane a turn. Skips those that are locked.';
-
+-- Deletes slots that have expired.
 create or replace function rdq._forget_slots(max_rows integer, queues text[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -113,8 +109,8 @@ begin
 end
 $$;
 
-comment on function rdq._forget_slots(integer, text[]) is 'Deletes slots that have expired.';
-
+-- Returns a row for each handler that may be running in a lane. kept_until is null for a lease, which counts until it
+-- is taken.
 create or replace function rdq._running(queue text, lane_id uuid, moment timestamptz)
 returns table (claimed_at timestamptz, kept_until timestamptz)
 language sql stable
@@ -127,14 +123,9 @@ as $$
   where s.queue = _running.queue and s.lane_id = _running.lane_id and s.expires_at > moment
 $$;
 
-comment on function rdq._running(text, uuid, timestamptz) is
-'Returns a row for each handler that may be running in a lane. kept_until is null for a lease, which counts until it
-is taken.';
-
+-- Tells whether a failure was reported while its handler may still run.
 create or replace function rdq._is_still_running(failure jsonb) returns boolean
 language sql immutable
 -- Python runners and Go workers before 0.3.0 say by the type alone that a handler runs on after its timeout. Newer workers
 -- send the key, so a handler's own error of that type keeps no slot.
 return coalesce(rdq._is_set(failure ->> 'still_running'), failure ->> 'type' = 'rdq_runner.TimedOut', false);
-
-comment on function rdq._is_still_running(jsonb) is 'Tells whether a failure was reported while its handler may still run.';

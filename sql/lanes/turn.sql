@@ -10,6 +10,8 @@
 --
 -- So either the claim sees a change, or the turn of that change is still there. A turn too many costs one look.
 
+-- Leaves a turn for each lane, at the earliest of its times or now. Ignores null lanes. Returns false if all of them
+-- had a turn to borrow: workers have been told of these lanes, and have not come yet.
 create or replace function rdq._give_turns(queues text[], lane_ids uuid[], ats timestamptz[] default null) returns boolean
 language plpgsql
 set enable_seqscan = off
@@ -68,10 +70,8 @@ begin
 end
 $$;
 
-comment on function rdq._give_turns(text[], uuid[], timestamptz[]) is
-'Leaves a turn for each lane, at the earliest of its times or now. Ignores null lanes. Returns false if all of them
-had a turn to borrow: workers have been told of these lanes, and have not come yet.';
-
+-- Does what _give_turns() does for the lanes of leases that have ended, but does not look for turns to borrow: only claims
+-- make leases, so these turns cannot pile up while nobody claims.
 create or replace function rdq._give_turns_after(leases rdq.lease[]) returns void
 language plpgsql
 -- Runs with the settings of its callers.
@@ -91,10 +91,7 @@ begin
 end
 $$;
 
-comment on function rdq._give_turns_after(rdq.lease[]) is
-'Does what _give_turns() does for the lanes of leases that have ended, but does not look for turns to borrow: only claims
-make leases, so these turns cannot pile up while nobody claims.';
-
+-- Gives lanes a turn now, and wakes the workers of their queues.
 create or replace function rdq._wake_lanes(queues text[], lane_ids uuid[]) returns void
 language plpgsql
 as $$
@@ -104,8 +101,9 @@ begin
 end
 $$;
 
-comment on function rdq._wake_lanes(text[], uuid[]) is 'Gives lanes a turn now, and wakes the workers of their queues.';
-
+-- Deletes the turns of the lanes that are first in line, and returns a visit for each lane. deleted counts the turns, and is
+-- null if none was due. is_whole says that no other lane waits, and is_contended that claims have collided at one of these
+-- lanes since it was last served. sweep_after is not null if a sweep was among the turns.
 create or replace function rdq._pop_turns(
   queue text,
   turns_from timestamptz,
@@ -176,17 +174,12 @@ begin
 end
 $$;
 
-comment on function rdq._pop_turns(text, timestamptz, integer) is
-'Deletes the turns of the lanes that are first in line, and returns a visit for each lane. deleted counts the turns, and is
-null if none was due. is_whole says that no other lane waits, and is_contended that claims have collided at one of these
-lanes since it was last served. sweep_after is not null if a sweep was among the turns.';
-
+-- Returns the credit of a turn that a claim has left because another claim had the gate.
 create or replace function rdq._collided() returns integer
 language sql immutable
 return 0;
 
-comment on function rdq._collided() is 'Returns the credit of a turn that a claim has left because another claim had the gate.';
-
+-- Writes the next turns of lanes whose turns the caller has deleted.
 create or replace function rdq._push_turns(queue text, visits rdq._visit[]) returns void
 language plpgsql
 as $$
@@ -197,8 +190,7 @@ begin
 end
 $$;
 
-comment on function rdq._push_turns(text, rdq._visit[]) is 'Writes the next turns of lanes whose turns the caller has deleted.';
-
+-- Asks the next claims to give every lane of a queue a turn, because the settings of the queue have changed.
 create or replace function rdq._plan_sweep(queue text, after uuid default '00000000-0000-0000-0000-000000000000')
 returns void
 language sql
@@ -207,9 +199,7 @@ as $$
   insert into rdq.turn (lane_id, at, queue, sweep_after) values (rdq._lane_id(queue, ''), clock_timestamp(), queue, after)
 $$;
 
-comment on function rdq._plan_sweep(text, uuid) is
-'Asks the next claims to give every lane of a queue a turn, because the settings of the queue have changed.';
-
+-- Gives a turn to the next 500 lanes of a sweep that have a ticket or a gate, and returns how many there were.
 create or replace function rdq._sweep(queue text, after uuid) returns integer
 language plpgsql
 -- Runs with the settings of claim().
@@ -239,6 +229,3 @@ begin
   return cardinality(lane_ids);
 end
 $$;
-
-comment on function rdq._sweep(text, uuid) is
-'Gives a turn to the next 500 lanes of a sweep that have a ticket or a gate, and returns how many there were.';

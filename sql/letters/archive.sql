@@ -1,5 +1,6 @@
 -- Archived letters: lists the dead letters that were put aside. actions/archive.sql moves them.
 
+-- Returns an archived ticket as _matches() takes it.
 create or replace function rdq._letter(ticket rdq.archived) returns rdq.dead
 language sql immutable parallel safe
 -- Built by position, because only that is inlined, so that a condition on a field can use an index. If rdq.dead gains a
@@ -10,8 +11,7 @@ return row(
   ticket.blocks
 )::rdq.dead;
 
-comment on function rdq._letter(rdq.archived) is 'Returns an archived ticket as _matches() takes it.';
-
+-- Returns the archived dead letters that match a filter, in the queues that match patterns.
 create or replace function rdq._archived_matching(filter jsonb, patterns text[]) returns setof rdq.archived
 language sql stable
 -- Inlined, and written like _dead_matching().
@@ -21,9 +21,6 @@ as $$
   where rdq._matches(rdq._letter(a), filter - 'lane', patterns)
     and (filter ->> 'lane' is null or a.lane_id = any ((select rdq._lane_ids(filter ->> 'lane'))::uuid[]))
 $$;
-
-comment on function rdq._archived_matching(jsonb, text[]) is
-'Returns the archived dead letters that match a filter, in the queues that match patterns.';
 
 create or replace function rdq.archived_letters(filter jsonb default '{}', max_rows integer default 100, after text default null)
 returns table (

@@ -1,13 +1,12 @@
 -- Bulk: what lists, exports and runs share to look at many tasks at once.
 
+-- Narrows a filter to what a redrive takes: no cancelled task, unless the filter asks for it by reason or id.
 create or replace function rdq._redrivable(filter jsonb) returns jsonb
 language sql immutable
 -- A cancelled task keeps the fingerprint, class and type of its last failure, so these cannot tell it from the others.
 return case when filter ?| '{dead_reason,task_ids}' then filter else filter || '{"except_reason": "CANCELLED"}' end;
 
-comment on function rdq._redrivable(jsonb) is
-'Narrows a filter to what a redrive takes: no cancelled task, unless the filter asks for it by reason or id.';
-
+-- Returns the matching dead letters that died first.
 create or replace function rdq._oldest_dead(filter jsonb, patterns text[], max_rows integer) returns setof uuid
 language plpgsql stable
 set enable_seqscan = off
@@ -26,8 +25,7 @@ begin
 end
 $$;
 
-comment on function rdq._oldest_dead(jsonb, text[], integer) is 'Returns the matching dead letters that died first.';
-
+-- Refuses (RD002) what is no list of up to a million ids, and says if it is empty.
 create or replace function rdq._check_ids(task_ids uuid[]) returns void
 language plpgsql stable
 as $$
@@ -44,8 +42,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_ids(uuid[]) is 'Refuses (RD002) what is no list of up to a million ids, and says if it is empty.';
-
+-- Locks the queues in which a selection can match for the caller. Waits up to five seconds, then refuses (RD010).
 create or replace function rdq._lock_selected_queues(selection jsonb) returns void
 language plpgsql
 set lock_timeout = '5s'
@@ -64,9 +61,7 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._lock_selected_queues(jsonb) is
-'Locks the queues in which a selection can match for the caller. Waits up to five seconds, then refuses (RD010).';
-
+-- Refuses an action because of the state that a task is in (RD004), or because it no longer exists (RD003).
 create or replace function rdq._refuse_state(task_id uuid, hint text) returns void
 language plpgsql
 as $$
@@ -81,19 +76,15 @@ begin
 end
 $$;
 
-comment on function rdq._refuse_state(uuid, text) is
-'Refuses an action because of the state that a task is in (RD004), or because it no longer exists (RD003).';
-
+-- Tells whether a caller with these queues may see a run of any verb. Views call it with their reader's rights, so under
+-- another name it would lack the grants that were made by hand.
 create or replace function rdq._may_see_redrive(queues text[], filter jsonb, patterns text[]) returns boolean
 language sql immutable
 -- A caller may see it if it may act in its queue, or in every queue in which its creator could.
 return patterns is null or '%' = any (patterns) or coalesce(queues <@ patterns, false)
   or coalesce((filter ->> 'queue') like any (patterns), false);
 
-comment on function rdq._may_see_redrive(text[], jsonb, text[]) is
-'Tells whether a caller with these queues may see a run of any verb. Views call it with their reader''s rights, so under another name it
-would lack the grants that were made by hand.';
-
+-- Returns a run. Refuses (RD003) one that does not exist, has another verb than the given one, or that the caller may not see.
 create or replace function rdq._run(run_id uuid, capability text, verb text default null) returns rdq.run
 language plpgsql stable
 as $$
@@ -109,6 +100,3 @@ begin
   return run;
 end
 $$;
-
-comment on function rdq._run(uuid, text, text) is
-'Returns a run. Refuses (RD003) one that does not exist, has another verb than the given one, or that the caller may not see.';

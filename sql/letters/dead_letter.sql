@@ -86,6 +86,7 @@ cross join lateral (select t.created_at, t.lane from rdq.task t where t.id = d.t
 
 comment on view rdq._dead_letter is 'Shows dead letters as people see them, but in all queues.';
 
+-- Raises a notice if a list has reached its default limit.
 create or replace function rdq._say_if_cut(listed bigint, max_rows integer, default_rows integer default 100) returns void
 language plpgsql stable
 as $$
@@ -97,14 +98,12 @@ begin
 end
 $$;
 
-comment on function rdq._say_if_cut(bigint, integer, integer) is 'Raises a notice if a list has reached its default limit.';
-
+-- Returns the place of a task in a list, as the column page has it.
 create or replace function rdq._page(at timestamptz, task_id uuid) returns text
 language sql stable
 return (to_jsonb(at) #>> '{}') || ' ' || task_id;
 
-comment on function rdq._page(timestamptz, uuid) is 'Returns the place of a task in a list, as the column page has it.';
-
+-- Reads what _page() has written. Refuses (RD002) any other text.
 create or replace function rdq._page_end(after text, out at timestamptz, out task_id uuid)
 language plpgsql stable
 as $$
@@ -118,8 +117,7 @@ exception when data_exception then
 end
 $$;
 
-comment on function rdq._page_end(text) is 'Reads what _page() has written. Refuses (RD002) any other text.';
-
+-- Returns at most max_rows matching dead letters that are older than the end of the previous page, newest first.
 create or replace function rdq._newest_dead(
   filter jsonb, patterns text[], max_rows integer, after_at timestamptz default null, after_id uuid default null
 ) returns setof rdq.dead
@@ -164,9 +162,7 @@ begin
 end
 $$;
 
-comment on function rdq._newest_dead(jsonb, text[], integer, timestamptz, uuid) is
-'Returns at most max_rows matching dead letters that are older than the end of the previous page, newest first.';
-
+-- Returns a page of matching dead letters from among the newest before a cursor, or null if it has given up.
 create or replace function rdq._walk_back(filter jsonb, patterns text[], before_at timestamptz, before_id uuid, max_rows integer)
 returns rdq.dead[]
 language plpgsql stable
@@ -215,9 +211,7 @@ begin
 end
 $$;
 
-comment on function rdq._walk_back(jsonb, text[], timestamptz, uuid, integer) is
-'Returns a page of matching dead letters from among the newest before a cursor, or null if it has given up.';
-
+-- Returns the dead letters with a fingerprint that died until a time, newest first.
 create or replace function rdq._newest_of_cause(fingerprint text, until_at timestamptz, looks integer) returns setof rdq.dead
 language sql stable
 -- Inlined. The condition is not an equality, so that only dead_by_fingerprint has this order.
@@ -228,9 +222,6 @@ as $$
   order by d.fingerprint desc, d.dead_at desc, d.task_id desc
   limit looks
 $$;
-
-comment on function rdq._newest_of_cause(text, timestamptz, integer) is
-'Returns the dead letters with a fingerprint that died until a time, newest first.';
 
 create or replace view rdq.dead_letters with (security_barrier) as
 select l.*

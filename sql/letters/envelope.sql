@@ -140,12 +140,12 @@ its last row as `after`, until no row is returned. `is_whole` is false if someth
 A task that is too large for `rdq.envelope`, or for a line of 250 million characters, is not whole either: its row has the
 brief envelope, which lacks the key `attempts`. Errors: RD001, RD002, RD003, RD007.';
 
+-- Tells whether an envelope has all of its task.
 create or replace function rdq._is_whole(envelope jsonb) returns boolean
 language sql immutable
 return envelope ?& '{payload,attempts}' and not envelope ?| '{redacted,withheld}';
 
-comment on function rdq._is_whole(jsonb) is 'Tells whether an envelope has all of its task.';
-
+-- Returns the keys of an envelope that need rights of their own, and in withheld the names of those that the caller lacks.
 create or replace function rdq._guarded_fields(task rdq.task, life integer) returns jsonb
 language plpgsql stable
 as $$
@@ -176,6 +176,3 @@ begin
   return fields || case when withheld is null then '{}' else jsonb_build_object('withheld', withheld) end;
 end
 $$;
-
-comment on function rdq._guarded_fields(rdq.task, integer) is
-'Returns the keys of an envelope that need rights of their own, and in withheld the names of those that the caller lacks.';

@@ -3,6 +3,7 @@
 -- Lists, groups and runs take the same filter, so an operator sees exactly what an action will change. A filter
 -- reads only the tickets of dead letters, unless it has a condition on payloads ("where", where.sql).
 
+-- Returns the keys of a filter, with the kinds of their values.
 create or replace function rdq._filter_kinds() returns jsonb
 language sql immutable
 return '{
@@ -10,8 +11,7 @@ return '{
   "lane": "text", "message": "text", "since": "date or time", "until": "date or time", "redrive_id": "uuid", "task_ids": "list of uuids",
   "cause": "text", "fingerprints": "array", "where": "text"}'::jsonb;
 
-comment on function rdq._filter_kinds() is 'Returns the keys of a filter, with the kinds of their values.';
-
+-- Returns a filter that a caller has written in the form that _matches() takes. Refuses (RD002) an invalid one.
 create or replace function rdq._read_filter(filter jsonb) returns jsonb
 language plpgsql stable
 as $$
@@ -58,9 +58,7 @@ begin
 end
 $$;
 
-comment on function rdq._read_filter(jsonb) is
-'Returns a filter that a caller has written in the form that _matches() takes. Refuses (RD002) an invalid one.';
-
+-- Returns the keys cause and fingerprints of a filter. It looks up the fingerprints of a cause, unless they are given.
 create or replace function rdq._read_cause(queue text, cause text, fingerprints jsonb) returns jsonb
 language plpgsql stable
 as $$
@@ -86,9 +84,7 @@ begin
 end
 $$;
 
-comment on function rdq._read_cause(text, text, jsonb) is
-'Returns the keys cause and fingerprints of a filter. It looks up the fingerprints of a cause, unless they are given.';
-
+-- Refuses (RD002) an element that is not a whole fingerprint.
 create or replace function rdq._check_fingerprints(fingerprints text[]) returns void
 language plpgsql immutable
 as $$
@@ -104,8 +100,8 @@ begin
 end
 $$;
 
-comment on function rdq._check_fingerprints(text[]) is 'Refuses (RD002) an element that is not a whole fingerprint.';
-
+-- Returns a filter over dead letters as JSON. Refuses (RD002) one that can never match, for example because a class
+-- is misspelt.
 create or replace function rdq._filter(
   queue text,
   handler text,
@@ -148,18 +144,15 @@ begin
 end
 $$;
 
-comment on function rdq._filter(text, text, text, text, text, text, timestamptz, timestamptz) is
-'Returns a filter over dead letters as JSON. Refuses (RD002) one that can never match, for example because a class
-is misspelt.';
-
+-- Reads the filter of a query, and completes it as _visible() does.
 create or replace function rdq._visible_filter(filter jsonb) returns jsonb
 language sql stable
 as $$
   select rdq._visible(f.checked, (f.checked ->> 'redrive_id')::uuid) from rdq._read_filter(filter) f (checked)
 $$;
 
-comment on function rdq._visible_filter(jsonb) is 'Reads the filter of a query, and completes it as _visible() does.';
-
+-- Completes the filter of a query. Refuses what does not exist (RD001, RD003), because an empty result would look
+-- like good news, and a queue that the caller may not see (RD007).
 create or replace function rdq._visible(filter jsonb, redrive_id uuid default null) returns jsonb
 language plpgsql stable
 as $$
@@ -177,29 +170,22 @@ begin
 end
 $$;
 
-comment on function rdq._visible(jsonb, uuid) is
-'Completes the filter of a query. Refuses what does not exist (RD001, RD003), because an empty result would look
-like good news, and a queue that the caller may not see (RD007).';
-
+-- Returns the ids that a filter lists.
 create or replace function rdq._task_ids(filter jsonb) returns uuid[]
 language sql immutable
 return array(select jsonb_array_elements_text(filter -> 'task_ids')::uuid);
 
-comment on function rdq._task_ids(jsonb) is 'Returns the ids that a filter lists.';
-
+-- Returns the fingerprints that a filter lists.
 create or replace function rdq._fingerprints(filter jsonb) returns text[]
 language sql immutable parallel safe
 return array(select jsonb_array_elements_text(filter -> 'fingerprints'));
 
-comment on function rdq._fingerprints(jsonb) is 'Returns the fingerprints that a filter lists.';
-
+-- Returns the one fingerprint that a filter allows, or null. dead_by_fingerprint then has the matches in the order of their deaths.
 create or replace function rdq._only_fingerprint(filter jsonb) returns text
 language sql immutable parallel safe
 return coalesce(filter ->> 'fingerprint', case when filter -> 'fingerprints' -> 1 is null then filter -> 'fingerprints' ->> 0 end);
 
-comment on function rdq._only_fingerprint(jsonb) is
-'Returns the one fingerprint that a filter allows, or null. dead_by_fingerprint then has the matches in the order of their deaths.';
-
+-- Returns since or until of a filter.
 create or replace function rdq._bound(filter jsonb, key text) returns timestamptz
 language plpgsql immutable parallel safe
 -- A cast is only stable, so it would be repeated for each row. The times in a filter have an offset from UTC.
@@ -209,8 +195,7 @@ begin
 end
 $$;
 
-comment on function rdq._bound(jsonb, text) is 'Returns since or until of a filter.';
-
+-- The part of _matches() that also applies to counts of deaths.
 create or replace function rdq._cause_matches(
   filter jsonb, queue text, handler text, error_type text, error_class text, reason text, fingerprint text
 ) returns boolean
@@ -226,9 +211,8 @@ return (filter ->> 'queue' is null or queue collate "C" = filter ->> 'queue')
   -- A cancel is no cause.
   and (filter ->> 'cause' is null or filter ? 'dead_reason' or reason collate "C" <> 'CANCELLED');
 
-comment on function rdq._cause_matches(jsonb, text, text, text, text, text, text) is
-'The part of _matches() that also applies to counts of deaths.';
-
+-- Tells whether a dead letter matches a filter, and its queue matches patterns. Only this function defines what a
+-- filter means.
 create or replace function rdq._matches(letter rdq.dead, filter jsonb, patterns text[]) returns boolean
 language sql stable
 -- Inlined. With a custom plan, the planner drops the conditions that the filter does not have, and chooses the index by
@@ -247,16 +231,12 @@ return rdq._cause_matches(filter, letter.queue, letter.handler, letter.error_typ
   and not filter ? 'selection'
   and (not filter ? 'where' or (rdq._document(letter.task_id) @@ rdq._where_path(filter ->> 'where')) is true);
 
-comment on function rdq._matches(rdq.dead, jsonb, text[]) is
-'Tells whether a dead letter matches a filter, and its queue matches patterns. Only this function defines what a
-filter means.';
-
+-- Returns the ids that a lane of this name has in each queue.
 create or replace function rdq._lane_ids(lane text) returns uuid[]
 language sql stable
 return array(select rdq._lane_id(q.queue, lane) from rdq.queue q);
 
-comment on function rdq._lane_ids(text) is 'Returns the ids that a lane of this name has in each queue.';
-
+-- Returns the dead letters that match a filter, in the queues that match patterns.
 create or replace function rdq._dead_matching(filter jsonb, patterns text[]) returns setof rdq.dead
 language sql stable
 -- Inlined. It means no more than _matches(), and helps the planner to an index.
@@ -274,15 +254,12 @@ as $$
     and (not filter ? 'since' or d.dead_at < 'infinity')
 $$;
 
-comment on function rdq._dead_matching(jsonb, text[]) is
-'Returns the dead letters that match a filter, in the queues that match patterns.';
-
+-- Narrows a filter to what died before a time, if one is given.
 create or replace function rdq._until(filter jsonb, at timestamptz) returns jsonb
 language sql stable
 return case when at < coalesce(rdq._bound(filter, 'until'), 'infinity') then filter || jsonb_build_object('until', at) else filter end;
 
-comment on function rdq._until(jsonb, timestamptz) is 'Narrows a filter to what died before a time, if one is given.';
-
+-- Removes the time limits that exclude no dead letter from a filter, so that less has to be read.
 create or replace function rdq._without_idle_bounds(filter jsonb) returns jsonb
 language plpgsql stable
 set enable_seqscan = off
@@ -306,9 +283,7 @@ begin
 end
 $$;
 
-comment on function rdq._without_idle_bounds(jsonb) is
-'Removes the time limits that exclude no dead letter from a filter, so that less has to be read.';
-
+-- Returns the queues in which a filter and patterns can match; null means all queues.
 create or replace function rdq._queues_within(filter jsonb, patterns text[]) returns text[]
 language sql stable
 return case
@@ -319,9 +294,7 @@ return case
   else array(select q.queue from rdq.queue q where q.queue like any (patterns))
 end;
 
-comment on function rdq._queues_within(jsonb, text[]) is
-'Returns the queues in which a filter and patterns can match; null means all queues.';
-
+-- Tells whether the matches of a filter are best counted in dead_by_cause.
 create or replace function rdq._counts_in_index(filter jsonb) returns boolean
 language sql stable
 -- An index entry whose page was not vacuumed since it changed costs a look into the table. If most do, reading the table
@@ -334,8 +307,7 @@ return not filter ?| '{since,until,lane,message,redrive_id,task_ids,where}' and 
   )
 );
 
-comment on function rdq._counts_in_index(jsonb) is 'Tells whether the matches of a filter are best counted in dead_by_cause.';
-
+-- Counts the matching dead letters by the columns of dead_by_cause, if _counts_in_index() holds.
 create or replace function rdq._causes_counted(filter jsonb, patterns text[])
 returns table (
   queue text, fingerprint text, reason text, error_class text, code_version text, handler text, error_type text, size bigint
@@ -361,6 +333,3 @@ begin
   order by 1, 2, 3, 4, 5, 6, 7;
 end
 $$;
-
-comment on function rdq._causes_counted(jsonb, text[]) is
-'Counts the matching dead letters by the columns of dead_by_cause, if _counts_in_index() holds.';

@@ -3,19 +3,18 @@
 -- If JSON follows, whatever reads JSON looks past the five bytes, and an edit keeps them. Only an intake can read what else may follow,
 -- so it stores that as JSON if its source has a registry. A record that it has stored raw takes no edit that its consumer could not read.
 
+-- Tells whether a payload has the five bytes of a schema registry, and then begins like JSON.
 create or replace function rdq._is_framed(payload bytea) returns boolean
 language sql immutable
 -- No white space may come before the bracket: in Avro, that is the length of a string.
 return substr(payload, 1, 1) = decode('00', 'hex') and substr(payload, 6, 1) in ('{', '[');
 
-comment on function rdq._is_framed(bytea) is 'Tells whether a payload has the five bytes of a schema registry, and then begins like JSON.';
-
+-- Returns framed JSON without its five bytes, and any other payload as it is.
 create or replace function rdq._unframed(payload bytea) returns bytea
 language sql immutable
 return case when rdq._is_framed(payload) then substr(payload, 6) else payload end;
 
-comment on function rdq._unframed(bytea) is 'Returns framed JSON without its five bytes, and any other payload as it is.';
-
+-- Returns JSON behind the five bytes of the original, if that is framed JSON.
 create or replace function rdq._framed_like(original bytea, payload bytea) returns bytea
 language plpgsql immutable strict
 as $$
@@ -29,8 +28,7 @@ begin
 end
 $$;
 
-comment on function rdq._framed_like(bytea, bytea) is 'Returns JSON behind the five bytes of the original, if that is framed JSON.';
-
+-- Tells whether a new payload would go back to a broker without the encoding of its record.
 create or replace function rdq._loses_schema(task rdq.task, payload bytea) returns boolean
 language plpgsql stable
 as $$
@@ -47,5 +45,3 @@ begin
   end) is true;
 end
 $$;
-
-comment on function rdq._loses_schema(rdq.task, bytea) is 'Tells whether a new payload would go back to a broker without the encoding of its record.';

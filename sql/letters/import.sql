@@ -92,6 +92,7 @@ have been deleted since, and if the import would park tasks that a purge has fre
 
 Errors: RD001, RD002, RD004, RD005, RD007, RD010, RD011.';
 
+-- Refuses (RD002) an object whose keys do not have these kinds of values. A kind that ends in ? may be null or missing.
 create or replace function rdq._check_kinds(path text, given jsonb, kinds jsonb) returns void
 language plpgsql stable
 as $$
@@ -107,9 +108,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_kinds(text, jsonb, jsonb) is
-'Refuses (RD002) an object whose keys do not have these kinds of values. A kind that ends in ? may be null or missing.';
-
+-- Refuses (RD002) what is not a whole envelope of version 1. Ignores unknown keys.
 create or replace function rdq._check_envelope(envelope jsonb) returns void
 language plpgsql stable
 as $$
@@ -157,8 +156,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_envelope(jsonb) is 'Refuses (RD002) what is not a whole envelope of version 1. Ignores unknown keys.';
-
+-- Refuses (RD002) an envelope whose attempts, status and dead letter cannot be.
 create or replace function rdq._check_history(envelope jsonb) returns void
 language plpgsql stable
 as $$
@@ -214,8 +212,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_history(jsonb) is 'Refuses (RD002) an envelope whose attempts, status and dead letter cannot be.';
-
+-- Decodes a value of an envelope. Refuses (RD002) what is not base64.
 create or replace function rdq._enveloped_bytes(envelope jsonb, path text[]) returns bytea
 language plpgsql stable
 as $$
@@ -228,8 +225,8 @@ exception when data_exception then
 end
 $$;
 
-comment on function rdq._enveloped_bytes(jsonb, text[]) is 'Decodes a value of an envelope. Refuses (RD002) what is not base64.';
-
+-- Stores the task of an envelope, or returns false if it exists. Refuses (RD002, RD005, RD011) an invalid task, or the id of
+-- other work.
 create or replace function rdq._import_task(envelope jsonb) returns boolean
 language plpgsql
 -- Runs with the settings of import_tasks().
@@ -279,9 +276,7 @@ begin
 end
 $$;
 
-comment on function rdq._import_task(jsonb) is
-'Stores the task of an envelope, or returns false if it exists. Refuses (RD002, RD005, RD011) an invalid task, or the id of other work.';
-
+-- Stores the attempts and the ticket of a task that was just imported. Refuses (RD001, RD004) one that cannot be kept as it is.
 create or replace function rdq._import_state(envelope jsonb, allow_pending boolean) returns void
 language plpgsql
 -- Runs with the settings of import_tasks().
@@ -347,9 +342,8 @@ begin
 end
 $$;
 
-comment on function rdq._import_state(jsonb, boolean) is
-'Stores the attempts and the ticket of a task that was just imported. Refuses (RD001, RD004) one that cannot be kept as it is.';
-
+-- Of tasks that were just imported into strict lanes: skips the dead letters that their lanes have passed or may have, and
+-- refuses (RD004) a waiting task that was overtaken. Refuses (RD010) if a claim keeps a lane for five seconds.
 create or replace function rdq._rejoin_lanes(task_ids uuid[]) returns void
 language plpgsql
 -- Runs with the settings of import_tasks().
@@ -402,10 +396,7 @@ begin
 end
 $$;
 
-comment on function rdq._rejoin_lanes(uuid[]) is
-'Of tasks that were just imported into strict lanes: skips the dead letters that their lanes have passed or may have, and
-refuses (RD004) a waiting task that was overtaken. Refuses (RD010) if a claim keeps a lane for five seconds.';
-
+-- Returns the highest seq that has run in a lane since a time, or any above enough; null if none has.
 create or replace function rdq._reached_seq(queue text, lane_id uuid, since timestamptz, enough bigint) returns bigint
 language plpgsql stable
 -- Runs with the settings of import_tasks().
@@ -433,9 +424,8 @@ begin
 end
 $$;
 
-comment on function rdq._reached_seq(text, uuid, timestamptz, bigint) is
-'Returns the highest seq that has run in a lane since a time, or any above enough; null if none has.';
-
+-- Returns up to when a queue may have had successes that its lanes no longer show, and when dead letters may last have been
+-- deleted in it. Each is null if nothing of the kind has happened since the given time.
 create or replace function rdq._last_deletions(queue text, since timestamptz, out success_at timestamptz, out letter_at timestamptz)
 language plpgsql stable
 -- Runs with the settings of import_tasks().
@@ -458,7 +448,3 @@ begin
   where a.queue = _last_deletions.queue and a.at > since and (a.action in ('retention', 'drain') or rdq.audit_verb(a.action) = 'purge');
 end
 $$;
-
-comment on function rdq._last_deletions(text, timestamptz) is
-'Returns up to when a queue may have had successes that its lanes no longer show, and when dead letters may last have been
-deleted in it. Each is null if nothing of the kind has happened since the given time.';

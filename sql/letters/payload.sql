@@ -57,6 +57,7 @@ comment on function rdq.payload_text(uuid) is
 'Returns what `rdq.payload` does, as text; of JSON behind the five bytes of a schema registry, only the JSON. For many tasks, use the
 view `rdq.payloads`. Errors: RD002 (the payload is not UTF-8, or contains a NUL byte), RD003, RD007.';
 
+-- Returns the hidden paths of each queue whose payloads the caller may see.
 create or replace function rdq._hidden_by_queue() returns jsonb
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -66,8 +67,7 @@ as $$
   where rdq._permitted(q.queue, (select rdq._queue_patterns('inspector')))
 $$;
 
-comment on function rdq._hidden_by_queue() is 'Returns the hidden paths of each queue whose payloads the caller may see.';
-
+-- Returns a payload without the values at these paths, or null if they are null.
 create or replace function rdq._shown_payload(payload bytea, paths jsonb) returns bytea
 language sql stable strict security definer
 set search_path = pg_catalog, pg_temp
@@ -75,8 +75,7 @@ as $$
   select coalesce(rdq._redacted(payload, array(select jsonb_array_elements_text(paths))), payload)
 $$;
 
-comment on function rdq._shown_payload(bytea, jsonb) is 'Returns a payload without the values at these paths, or null if they are null.';
-
+-- Returns a payload as text, or null if it is none.
 create or replace function rdq._as_text(payload bytea) returns text
 language plpgsql immutable strict
 as $$
@@ -88,8 +87,7 @@ exception when data_exception then
 end
 $$;
 
-comment on function rdq._as_text(bytea) is 'Returns a payload as text, or null if it is none.';
-
+-- Returns a payload as jsonb, or null if it is none.
 create or replace function rdq._as_jsonb(payload bytea) returns jsonb
 language plpgsql immutable strict
 as $$
@@ -100,8 +98,8 @@ exception when data_exception or program_limit_exceeded then
 end
 $$;
 
-comment on function rdq._as_jsonb(bytea) is 'Returns a payload as jsonb, or null if it is none.';
-
+-- PostgreSQL cannot take JSON apart that has an escaped NUL or half a surrogate pair. Replaces the backslash and u of those
+-- with a mark. A random mark is in no payload, so it can be replaced back.
 create or replace function rdq._mark_escapes(content text, mark text) returns text
 language sql immutable
 -- JSON has no raw control character, so one can stand for the backslashes that stay: escaped ones, and those of surrogate pairs.
@@ -115,10 +113,7 @@ return case when content collate "C" !~ E'\\\\u(0000|[dD])' or strpos(content co
   chr(1), E'\\'
 ) end;
 
-comment on function rdq._mark_escapes(text, text) is
-'PostgreSQL cannot take JSON apart that has an escaped NUL or half a surrogate pair. Replaces the backslash and u of those with a mark.
-A random mark is in no payload, so it can be replaced back.';
-
+-- As _as_jsonb(), but a character that jsonb cannot hold becomes U+FFFD and its code. For comparing, and never for storing.
 create or replace function rdq._readable_jsonb(payload bytea) returns jsonb
 language plpgsql immutable strict
 as $$
@@ -128,9 +123,6 @@ begin
   end);
 end
 $$;
-
-comment on function rdq._readable_jsonb(bytea) is
-'As _as_jsonb(), but a character that jsonb cannot hold becomes U+FFFD and its code. For comparing, and never for storing.';
 
 -- This is no security barrier, because a join could then not look tasks up by id, and would parse every payload in the table.
 -- Instead, each column checks the right itself, so a reader's condition never gets a hidden value. Nor does it get the rows of
@@ -149,12 +141,12 @@ comment on view rdq.payloads is
 `payload` is null if `jsonb` cannot hold it, and `payload_text` if it is not UTF-8 text. Join it by `task_id`, to
 `rdq.failures` for example. A condition on the payload alone reads all tasks, also those that have succeeded.';
 
+-- Returns a payload as the audit and envelopes have it.
 create or replace function rdq._base64(payload bytea) returns text
 language sql immutable
 return replace(encode(payload, 'base64'), E'\n', '');
 
-comment on function rdq._base64(bytea) is 'Returns a payload as the audit and envelopes have it.';
-
+-- Returns what an envelope or the audit shows the caller of a payload of this queue, as a JSON object.
 create or replace function rdq._payload_fields(queue text, payload bytea) returns jsonb
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -171,9 +163,7 @@ begin
 end
 $$;
 
-comment on function rdq._payload_fields(text, bytea) is
-'Returns what an envelope or the audit shows the caller of a payload of this queue, as a JSON object.';
-
+-- Returns the paths that are hidden from the caller in the payloads of a queue.
 create or replace function rdq._hidden_paths(queue text) returns text[]
 language plpgsql stable
 as $$
@@ -186,14 +176,13 @@ begin
 end
 $$;
 
-comment on function rdq._hidden_paths(text) is 'Returns the paths that are hidden from the caller in the payloads of a queue.';
-
+-- Returns the JSON text that stands for a hidden value.
 create or replace function rdq._redaction_mark() returns text
 language sql immutable
 return '"[rdq:redacted]"';
 
-comment on function rdq._redaction_mark() is 'Returns the JSON text that stands for a hidden value.';
-
+-- Returns a payload without the values at these paths, or null if nothing in it is hidden. Hides all of a payload
+-- that is not a JSON object or array of at most 1 MiB and about 20,000 values.
 create or replace function rdq._redacted(payload bytea, paths text[]) returns bytea
 language plpgsql stable
 as $$
@@ -220,10 +209,7 @@ exception when data_exception or program_limit_exceeded then
 end
 $$;
 
-comment on function rdq._redacted(bytea, text[]) is
-'Returns a payload without the values at these paths, or null if nothing in it is hidden. Hides all of a payload
-that is not a JSON object or array of at most 1 MiB and about 20,000 values.';
-
+-- Does the work of _redacted() for one value, with the steps that are left of the paths that lead to it.
 create or replace function rdq._hide(value json, paths jsonb[], depth integer) returns text
 language plpgsql stable strict
 as $$
@@ -257,9 +243,7 @@ begin
 end
 $$;
 
-comment on function rdq._hide(json, jsonb[], integer) is
-'Does the work of _redacted() for one value, with the steps that are left of the paths that lead to it.';
-
+-- Refuses (RD007) to move tasks to another queue, where the caller might see what is hidden from it.
 create or replace function rdq._check_move(queue text, to_queue text) returns void
 language plpgsql stable
 as $$
@@ -271,6 +255,3 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._check_move(text, text) is
-'Refuses (RD007) to move tasks to another queue, where the caller might see what is hidden from it.';

@@ -69,6 +69,7 @@ the newest 100,000 tasks, dead letters, archived ones and runs each. Capitals, s
 
 Errors: RD002 (also if several ids match), RD003.';
 
+-- Returns the newest tasks and runs whose ids end with these digits, which are at most 12.
 create or replace function rdq._ids_ending(digits text, patterns text[]) returns table (kind text, id uuid, queue text)
 language plpgsql stable
 set enable_seqscan = off
@@ -103,15 +104,12 @@ begin
 end
 $$;
 
-comment on function rdq._ids_ending(text, text[]) is
-'Returns the newest tasks and runs whose ids end with these digits, which are at most 12.';
-
+-- Tells whether a text is the beginning of a fingerprint; null for null.
 create or replace function rdq._is_shortened(fingerprint text) returns boolean
 language sql immutable
 return fingerprint collate "C" ~ '^[0-9a-f]{4,15}$';
 
-comment on function rdq._is_shortened(text) is 'Tells whether a text is the beginning of a fingerprint; null for null.';
-
+-- Completes the shortened fingerprint of a filter, from the dead letters, archived or not, of the queues in which it can match.
 create or replace function rdq._full_fingerprint(filter jsonb, patterns text[]) returns text
 language plpgsql stable
 set enable_seqscan = off
@@ -151,9 +149,7 @@ begin
 end
 $$;
 
-comment on function rdq._full_fingerprint(jsonb, text[]) is
-'Completes the shortened fingerprint of a filter, from the dead letters, archived or not, of the queues in which it can match.';
-
+-- Returns the one match of a prefix. Refuses none (RD003) and several (RD002).
 create or replace function rdq._only_match(what text, prefix text, matches text[]) returns text
 language plpgsql immutable
 as $$
@@ -170,6 +166,3 @@ begin
   return matches[1];
 end
 $$;
-
-comment on function rdq._only_match(text, text, text[]) is
-'Returns the one match of a prefix. Refuses none (RD003) and several (RD002).';

@@ -9,6 +9,7 @@
 -- It is also found as programs write it: escaped in JSON, encoded in a URL, quoted for a chat, or in the origin of a broker's letter.
 -- A regular expression knows all these spellings, but is slow. So _has() first looks for the term's letters and digits with LIKE.
 
+-- Returns a character as itself, as in JSON and a URL in both cases, as the intake writes its bytes, and as _readable() does.
 create or replace function rdq._spellings(sign text) returns text[]
 language plpgsql stable strict
 as $$
@@ -34,9 +35,8 @@ begin
 end
 $$;
 
-comment on function rdq._spellings(text) is
-'Returns a character as itself, as in JSON and a URL in both cases, as the intake writes its bytes, and as _readable() does.';
-
+-- Returns patterns for LIKE, one of which matches whatever contains one of the terms. If the first is empty, they are for lower
+-- case.
 create or replace function rdq._term_sieves(terms text[], is_folded boolean) returns bytea[]
 language sql stable
 as $$
@@ -58,9 +58,7 @@ as $$
   having count(*) > 0
 $$;
 
-comment on function rdq._term_sieves(text[], boolean) is
-'Returns patterns for LIKE, one of which matches whatever contains one of the terms. If the first is empty, they are for lower case.';
-
+-- Returns a character, followed by its upper and lower case.
 create or replace function rdq._both_cases(sign text) returns text
 language plpgsql stable
 as $$
@@ -76,8 +74,7 @@ begin
 end
 $$;
 
-comment on function rdq._both_cases(text) is 'Returns a character, followed by its upper and lower case.';
-
+-- Returns a regular expression for the matches that have at least this extent.
 create or replace function rdq._term_regex(terms text[], extent text) returns text
 language sql stable
 as $$
@@ -94,8 +91,8 @@ as $$
   ) s (signs)
 $$;
 
-comment on function rdq._term_regex(text[], text) is 'Returns a regular expression for the matches that have at least this extent.';
-
+-- Returns the constraint that nothing goes on before a term's first character, or after its last. Null if that is no letter or
+-- digit.
 create or replace function rdq._term_edge(term text, extent text, is_end boolean) returns text
 language plpgsql stable
 as $$
@@ -145,9 +142,7 @@ begin
 end
 $$;
 
-comment on function rdq._term_edge(text, text, boolean) is
-'Returns the constraint that nothing goes on before a term''s first character, or after its last. Null if that is no letter or digit.';
-
+-- Returns a regular expression for any one of these characters, in any spelling.
 create or replace function rdq._sign_pattern(sign text) returns text
 language sql stable
 as $$
@@ -169,8 +164,7 @@ as $$
   ) end
 $$;
 
-comment on function rdq._sign_pattern(text) is 'Returns a regular expression for any one of these characters, in any spelling.';
-
+-- Returns bytes as text. If they are not UTF-8, those beyond ASCII are escaped.
 create or replace function rdq._readable(content bytea) returns text
 language plpgsql immutable strict
 as $$
@@ -179,8 +173,7 @@ begin
 end
 $$;
 
-comment on function rdq._readable(bytea) is 'Returns bytes as text. If they are not UTF-8, those beyond ASCII are escaped.';
-
+-- Tells whether bytes contain a term, given its _term_sieves() and _term_regex().
 create or replace function rdq._has(content bytea, sieves bytea[], pattern text) returns boolean
 language sql stable
 -- Inlined.
@@ -190,11 +183,8 @@ return case
   else false
 end;
 
-comment on function rdq._has(bytea, bytea[], text) is 'Tells whether bytes contain a term, given its _term_sieves() and _term_regex().';
-
+-- Tells whether a text contains a term.
 create or replace function rdq._has(content text, sieves bytea[], pattern text) returns boolean
 language sql stable
 -- Inlined.
 return rdq._has(convert_to(content, 'UTF8'), sieves, pattern);
-
-comment on function rdq._has(text, bytea[], text) is 'Tells whether a text contains a term.';

@@ -6,6 +6,7 @@
 -- What is typed is understood, or refused by name. _conditions() refuses what it can tell from the text, and _field_warnings() what
 -- only the payloads show. A field that no task has may be misspelt or really missing, so it stops only a run that destroys.
 
+-- Translates the filter "where" into a test of a _document(). Refuses (RD002) an invalid one.
 create or replace function rdq._where_path(conditions text) returns jsonpath
 language plpgsql immutable strict
 as $$
@@ -14,8 +15,7 @@ begin
 end
 $$;
 
-comment on function rdq._where_path(text) is 'Translates the filter "where" into a test of a _document(). Refuses (RD002) an invalid one.';
-
+-- Returns the conditions of a "where", each with its field as typed, that field's _field_path(), and what _read_value() says.
 create or replace function rdq._conditions(conditions text)
 returns table (field text, path jsonb, shape text, meanings jsonb, bare text)
 language plpgsql immutable strict
@@ -52,9 +52,7 @@ begin
 end
 $$;
 
-comment on function rdq._conditions(text) is
-'Returns the conditions of a "where", each with its field as typed, that field''s _field_path(), and what _read_value() says.';
-
+-- Returns the steps from a _document() to a field, whose "$." may be left out.
 create or replace function rdq._field_path(field text) returns jsonb
 language plpgsql immutable strict
 as $$
@@ -80,8 +78,8 @@ begin
 end
 $$;
 
-comment on function rdq._field_path(text) is 'Returns the steps from a _document() to a field, whose "$." may be left out.';
-
+-- Reads the value of a condition: a shape such as (absent), or the JSON values that it may mean. One in quotes is a text. A bare
+-- one is the number, boolean or null that it spells, or else or also a text.
 create or replace function rdq._read_value(field text, value text, rest text, out shape text, out meanings jsonb, out bare text)
 language plpgsql immutable
 as $$
@@ -109,10 +107,7 @@ begin
 end
 $$;
 
-comment on function rdq._read_value(text, text, text) is
-'Reads the value of a condition: a shape such as (absent), or the JSON values that it may mean. One in quotes is a text. A bare
-one is the number, boolean or null that it spells, or else or also a text.';
-
+-- Refuses (RD002) a "where" that cannot be read.
 create or replace function rdq._refuse_where(problem text) returns void
 language plpgsql stable
 as $$
@@ -123,8 +118,7 @@ begin
 end
 $$;
 
-comment on function rdq._refuse_where(text) is 'Refuses (RD002) a "where" that cannot be read.';
-
+-- Returns the jsonpath, in lax mode, of the values at a _field_path().
 create or replace function rdq._values_at(path jsonb) returns text
 language plpgsql immutable strict
 as $$
@@ -138,15 +132,13 @@ begin
 end
 $$;
 
-comment on function rdq._values_at(jsonb) is 'Returns the jsonpath, in lax mode, of the values at a _field_path().';
-
+-- Extends a jsonpath to the elements of its arrays, and of arrays in those, four deep.
 create or replace function rdq._past_arrays(expression text) returns text
 language sql immutable
 -- In lax mode, [*] leaves what is no array as it is.
 return expression || '[*][*][*][*]';
 
-comment on function rdq._past_arrays(text) is 'Extends a jsonpath to the elements of its arrays, and of arrays in those, four deep.';
-
+-- Returns the test whether a field may be in what is redacted, or is beyond _past_arrays().
 create or replace function rdq._unknown_at(path jsonb) returns text
 language plpgsql immutable strict
 as $$
@@ -163,8 +155,8 @@ begin
 end
 $$;
 
-comment on function rdq._unknown_at(jsonb) is 'Returns the test whether a field may be in what is redacted, or is beyond _past_arrays().';
-
+-- Returns a condition as a jsonpath predicate. Nothing is known of a redacted value: not its type, and not that a field is
+-- absent from it.
 create or replace function rdq._field_test(path jsonb, shape text, meanings jsonb) returns text
 language plpgsql immutable
 as $$
@@ -191,9 +183,7 @@ begin
 end
 $$;
 
-comment on function rdq._field_test(jsonb, text, jsonb) is
-'Returns a condition as a jsonpath predicate. Nothing is known of a redacted value: not its type, and not that a field is absent from it.';
-
+-- Refuses (RD002) a "where" that its queue's payloads show to be a mistake, and warns if it may be one. No task has absent_path.
 create or replace function rdq._field_warnings(filter jsonb) returns table (warning text, absent_path jsonb)
 language plpgsql stable
 as $$
@@ -251,9 +241,8 @@ begin
 end
 $$;
 
-comment on function rdq._field_warnings(jsonb) is
-'Refuses (RD002) a "where" that its queue''s payloads show to be a mistake, and warns if it may be one. No task has absent_path.';
-
+-- Reads _examples(), at most 8 MiB of each source, until one passes a test (the finding "found") or has the field "redacted".
+-- Else it tells which type the field had, how many tasks it has read, and whether those were all that have not succeeded.
 create or replace function rdq._look_for(filter jsonb, path jsonb, test text, out finding text, out type text, out tasks integer, out is_all boolean)
 language plpgsql stable strict
 as $$
@@ -290,10 +279,8 @@ begin
 end
 $$;
 
-comment on function rdq._look_for(jsonb, jsonb, text) is
-'Reads _examples(), at most 8 MiB of each source, until one passes a test (the finding "found") or has the field "redacted". Else it
-tells which type the field had, how many tasks it has read, and whether those were all that have not succeeded.';
-
+-- Returns some tasks of a filter's queue, from the indexes that begin with the queue: those that are "dead", "succeeded", "live" or
+-- "archived", or the dead letters "matching" its other conditions.
 create or replace function rdq._examples(filter jsonb, source text, most integer) returns uuid[]
 language plpgsql stable
 set enable_seqscan = off
@@ -327,10 +314,7 @@ begin
 end
 $$;
 
-comment on function rdq._examples(jsonb, text, integer) is
-'Returns some tasks of a filter''s queue, from the indexes that begin with the queue: those that are "dead", "succeeded", "live" or
-"archived", or the dead letters "matching" its other conditions.';
-
+-- Returns the "headers" of a task, and as "$" its redacted payload if that is JSON.
 create or replace function rdq._document(task_id uuid) returns jsonb
 language plpgsql stable
 set enable_seqscan = off
@@ -351,8 +335,7 @@ begin
 end
 $$;
 
-comment on function rdq._document(uuid) is 'Returns the "headers" of a task, and as "$" its redacted payload if that is JSON.';
-
+-- Hides the "where" of a stored filter from those who may not see payloads.
 create or replace function rdq._shown_filter(filter jsonb) returns jsonb
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -363,19 +346,15 @@ as $$
   end
 $$;
 
-comment on function rdq._shown_filter(jsonb) is 'Hides the "where" of a stored filter from those who may not see payloads.';
-
+-- Returns the text that stands for what was erased.
 create or replace function rdq._erasure_mark() returns text
 language sql immutable
 return '[erased]';
 
-comment on function rdq._erasure_mark() is 'Returns the text that stands for what was erased.';
-
+-- Returns a filter whose "where" has its fields and not their values. A purge keeps only that, or it would record what it was
+-- to delete.
 create or replace function rdq._without_values(filter jsonb) returns jsonb
 language sql stable
 return case when filter ->> 'where' is null then filter else filter || jsonb_build_object('where', (
   select string_agg(c.field || '=' || coalesce('(' || c.shape || ')', rdq._erasure_mark()), ' and ') from rdq._conditions(filter ->> 'where') c
 )) end;
-
-comment on function rdq._without_values(jsonb) is
-'Returns a filter whose "where" has its fields and not their values. A purge keeps only that, or it would record what it was to delete.';

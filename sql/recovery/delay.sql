@@ -8,26 +8,24 @@
 --
 -- In rdq.recovery_task, backoff is the delay in multiples of "every", and news_left counts the early tries that remain.
 
+-- Returns the multiple of "every" at which a delay stops in an outage: by default an hour.
 create or replace function rdq._hourly_backoff() returns integer
 language sql immutable
 return 12;
 
-comment on function rdq._hourly_backoff() is 'Returns the multiple of "every" at which a delay stops in an outage: by default an hour.';
-
+-- Returns how many extra attempts a suspected task gets. By default, delays that double take ten to span three days.
 create or replace function rdq._most_tries() returns integer
 language sql immutable
 return 12;
 
-comment on function rdq._most_tries() is
-'Returns how many extra attempts a suspected task gets. By default, delays that double take ten to span three days.';
-
+-- Returns how often a deploy, or the success of another task, may cut a delay short in vain. Each time may repeat a side effect.
 create or replace function rdq._most_early_tries() returns integer
 language sql immutable
 return 3;
 
-comment on function rdq._most_early_tries() is
-'Returns how often a deploy, or the success of another task, may cut a delay short in vain. Each time may repeat a side effect.';
-
+-- Decides who is suspected of an extra attempt that has failed. blames says that the error is an outage's or a refusal.
+-- had_worked says that another task had succeeded at the destination between this one's death and its previous attempt, and
+-- has_worked that one has since. is_alone says that no other task has failed there since the last success.
 create or replace function rdq._suspect(
   failure rdq.attempt, blames boolean, is_strict boolean, had_worked boolean, has_worked boolean, is_alone boolean
 ) returns text
@@ -41,11 +39,8 @@ return case
   else 'destination'
 end;
 
-comment on function rdq._suspect(rdq.attempt, boolean, boolean, boolean, boolean, boolean) is
-'Decides who is suspected of an extra attempt that has failed. blames says that the error is an outage''s or a refusal. had_worked says
-that another task had succeeded at the destination between this one''s death and its previous attempt, and has_worked that one has
-since. is_alone says that no other task has failed there since the last success.';
-
+-- Decides the delay and the remaining tries of a task whose extra attempt has failed. is_first_success says that another task
+-- has just succeeded at the destination, for the first time since this one died.
 create or replace function rdq._after_extra_attempt(
   task rdq.recovery_task, failure rdq.attempt, every interval, is_strict boolean, is_first_success boolean, suspect text
 ) returns rdq.recovery_task
@@ -94,10 +89,7 @@ begin
 end
 $$;
 
-comment on function rdq._after_extra_attempt(rdq.recovery_task, rdq.attempt, interval, boolean, boolean, text) is
-'Decides the delay and the remaining tries of a task whose extra attempt has failed. is_first_success says that another task has just
-succeeded at the destination, for the first time since this one died.';
-
+-- Decides the delay of a task that has failed an attempt of its own budget.
 create or replace function rdq._after_own_attempt(
   task rdq.recovery_task, failed_at timestamptz, every interval, blames boolean, is_dead boolean
 ) returns rdq.recovery_task
@@ -123,16 +115,13 @@ begin
 end
 $$;
 
-comment on function rdq._after_own_attempt(rdq.recovery_task, timestamptz, interval, boolean, boolean) is
-'Decides the delay of a task that has failed an attempt of its own budget.';
-
+-- Returns how long before the end of its span a task has its last try.
 create or replace function rdq._last_try_margin(span interval, every interval) returns interval
 language sql immutable
 -- Time for two probes, and for a worker that is busy; but a short span keeps three quarters for the other tries.
 return least(greatest(2 * every, '10 minutes'), span / 4);
 
-comment on function rdq._last_try_margin(interval, interval) is 'Returns how long before the end of its span a task has its last try.';
-
+-- Makes sure that the tries of a task last, and that the last comes shortly before recovery gives it up.
 create or replace function rdq._with_last_try(task rdq.recovery_task, ends_at timestamptz, every interval) returns rdq.recovery_task
 language plpgsql stable
 as $$
@@ -156,6 +145,3 @@ begin
   return task;
 end
 $$;
-
-comment on function rdq._with_last_try(rdq.recovery_task, timestamptz, interval) is
-'Makes sure that the tries of a task last, and that the last comes shortly before recovery gives it up.';

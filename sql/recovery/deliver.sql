@@ -4,6 +4,7 @@
 -- and of these the oldest. So letters that always fail cannot halt every run. A strict lane needs no run, because it starts one task
 -- at a time and stops at a failure. The tasks that were parked behind its head wait again, with the budgets that they had.
 
+-- Sends the tasks of the proven recoveries of a queue, and returns the effort of that, in tasks.
 create or replace function rdq._send_proven(queue text, most integer) returns integer
 language plpgsql
 -- Runs with the settings of _step_recovery().
@@ -44,9 +45,7 @@ begin
 end
 $$;
 
-comment on function rdq._send_proven(text, integer) is
-'Sends the tasks of the proven recoveries of a queue, and returns the effort of that, in tasks.';
-
+-- Stores a run with slow start for proven recoveries of one cause, and returns its size. The tick then does its first step.
 create or replace function rdq._start_delivery(recoveries rdq.incident_record[]) returns integer
 language plpgsql
 -- Runs with the settings of _send_proven().
@@ -101,9 +100,7 @@ begin
 end
 $$;
 
-comment on function rdq._start_delivery(rdq.incident_record[]) is
-'Stores a run with slow start for proven recoveries of one cause, and returns its size. The tick then does its first step.';
-
+-- Lets the recoveries of a queue rest whose runs have nothing left for them.
 create or replace function rdq._read_runs(queue text, every interval) returns void
 language plpgsql
 -- Runs with the settings of _step_recovery().
@@ -134,8 +131,8 @@ begin
 end
 $$;
 
-comment on function rdq._read_runs(text, interval) is 'Lets the recoveries of a queue rest whose runs have nothing left for them.';
-
+-- Lets up to `most` parked letters of a strict lane wait again, and returns how many. has_more says that the first letter of
+-- the lane was one that follows, now or later.
 create or replace function rdq._unpark_lane(recovery rdq.incident_record, most integer, out tasks integer, out has_more boolean)
 language plpgsql
 -- Runs with the settings of _send_proven().
@@ -169,7 +166,3 @@ begin
   tasks := cardinality(taken);
 end
 $$;
-
-comment on function rdq._unpark_lane(rdq.incident_record, integer) is
-'Lets up to `most` parked letters of a strict lane wait again, and returns how many. has_more says that the first letter of the lane
-was one that follows, now or later.';

@@ -11,12 +11,12 @@
 -- It is judged whenever a task fails at its destination, and once more after "every". For that, rdq.probe_stream has a row with the
 -- id of the destination and no incident.
 
+-- Tells whether a refusal needs the evidence of other calls. One of unknown status does.
 create or replace function rdq._is_doubtful(refusal rdq.attempt) returns boolean
 language sql stable
 return (rdq._status_of(refusal) in ('400', '401', '403', '405')) is not true and not rdq._failed_otherwise_first(refusal);
 
-comment on function rdq._is_doubtful(rdq.attempt) is 'Tells whether a refusal needs the evidence of other calls. One of unknown status does.';
-
+-- Returns the letters of a destination that do not count yet.
 create or replace function rdq._doubtful_at(destination uuid) returns setof rdq.recovery_task
 language sql stable
 -- Inlined. Reads recovery_task_by_turn.
@@ -26,8 +26,7 @@ as $$
   cross join lateral (select m.* from rdq.recovery_task m where m.incident_id = i.incident_id and m.due_at is null offset 0) m
 $$;
 
-comment on function rdq._doubtful_at(uuid) is 'Returns the letters of a destination that do not count yet.';
-
+-- Lets the doubtful letters of a destination count, forgets them, or leaves them until more is known.
 create or replace function rdq._judge_doubtful(destination uuid, every interval) returns void
 language plpgsql
 set enable_seqscan = off
@@ -91,9 +90,7 @@ begin
 end
 $$;
 
-comment on function rdq._judge_doubtful(uuid, interval) is
-'Lets the doubtful letters of a destination count, forgets them, or leaves them until more is known.';
-
+-- Decides whether a doubtful refusal counts. failures are those of its destination with no success between, itself included.
 create or replace function rdq._shows_outage(
   incident rdq.incident_record, refused_at timestamptz, is_redirect boolean, every interval, kept_since timestamptz, failures bigint
 ) returns boolean
@@ -114,9 +111,7 @@ begin
 end
 $$;
 
-comment on function rdq._shows_outage(rdq.incident_record, timestamptz, boolean, interval, timestamptz, bigint) is
-'Decides whether a doubtful refusal counts. failures are those of its destination with no success between, itself included.';
-
+-- Tells whether nothing has succeeded in a lane between two times. Without a lane, it looks for the handler in all lanes.
 create or replace function rdq._is_silent(queue text, lane_id uuid, handler text, since timestamptz, until timestamptz) returns boolean
 language plpgsql stable
 set enable_seqscan = off
@@ -145,9 +140,7 @@ begin
 end
 $$;
 
-comment on function rdq._is_silent(text, uuid, text, timestamptz, timestamptz) is
-'Tells whether nothing has succeeded in a lane between two times. Without a lane, it looks for the handler in all lanes.';
-
+-- Returns the last success at a destination before a refusal. It looks back to `since`, and beyond that asks the incident.
 create or replace function rdq._success_before(incident rdq.incident_record, since timestamptz, refused_at timestamptz)
 returns timestamptz
 language sql stable
@@ -163,9 +156,8 @@ as $$
   ) s
 $$;
 
-comment on function rdq._success_before(rdq.incident_record, timestamptz, timestamptz) is
-'Returns the last success at a destination before a refusal. It looks back to `since`, and beyond that asks the incident.';
-
+-- Counts the failures at the destination of an incident, between the success at worked_at and the first after failed_at; by
+-- default, since the last success. A task counts once for each cause that it has failed of.
 create or replace function rdq._failures_in_a_row(incident_id uuid, worked_at timestamptz default null, failed_at timestamptz default 'infinity')
 returns bigint
 language plpgsql stable
@@ -181,10 +173,7 @@ begin
 end
 $$;
 
-comment on function rdq._failures_in_a_row(uuid, timestamptz, timestamptz) is
-'Counts the failures at the destination of an incident, between the success at worked_at and the first after failed_at; by default, since
-the last success. A task counts once for each cause that it has failed of.';
-
+-- Tells whether a redirect may be an outage. Where no call has ever ended otherwise, it may be how the receiver says yes.
 create or replace function rdq._may_be_maintenance(incident rdq.incident_record) returns boolean
 language plpgsql stable
 -- Runs with the settings of _judge_doubtful().
@@ -201,6 +190,3 @@ begin
   )).at is not null;
 end
 $$;
-
-comment on function rdq._may_be_maintenance(rdq.incident_record) is
-'Tells whether a redirect may be an outage. Where no call has ever ended otherwise, it may be how the receiver says yes.';

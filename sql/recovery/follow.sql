@@ -1,6 +1,7 @@
 -- Follow: which tasks recovery has; delay.sql says when each may go. A row of rdq.recovery_task says only that a task is worth a look: whoever
 -- redrives, cancels or purges it leaves the row, and recovery drops that when it gets there.
 
+-- Follows the tasks of some facts that recovery may send.
 create or replace function rdq._follow_tasks(queue text, facts rdq._fact[], every interval, within interval) returns void
 language plpgsql
 -- Runs with the settings of _read_outcomes().
@@ -63,8 +64,8 @@ begin
 end
 $$;
 
-comment on function rdq._follow_tasks(text, rdq._fact[], interval, interval) is 'Follows the tasks of some facts that recovery may send.';
-
+-- Returns the row of a task after a failure: looks up what delay.sql must know, and lets that decide. known is its row so far,
+-- or null. since is when it died or last failed an attempt of its own, and ends_at when recovery gives it up.
 create or replace function rdq._followed(
   known rdq.recovery_task, incident_id uuid, failure rdq.attempt, dead_reason text, since timestamptz, ends_at timestamptz,
   lane_id uuid, handler text, is_adopted boolean, settings rdq.queue, every interval
@@ -114,12 +115,8 @@ begin
 end
 $$;
 
-comment on function rdq._followed(
-  rdq.recovery_task, uuid, rdq.attempt, text, timestamptz, timestamptz, uuid, text, boolean, rdq.queue, interval
-) is
-'Returns the row of a task after a failure: looks up what delay.sql must know, and lets that decide. known is its row so far, or null.
-since is when it died or last failed an attempt of its own, and ends_at when recovery gives it up.';
-
+-- Tells whether no other task has failed at the destination of an incident since the last success. In a strict lane no other
+-- can, so there another error of the same task counts.
 create or replace function rdq._fails_alone(incident_id uuid, task_id uuid, is_strict boolean) returns boolean
 language plpgsql stable
 -- Runs with the settings of _follow_tasks().
@@ -136,10 +133,7 @@ begin
 end
 $$;
 
-comment on function rdq._fails_alone(uuid, uuid, boolean) is
-'Tells whether no other task has failed at the destination of an incident since the last success. In a strict lane no other can, so
-there another error of the same task counts.';
-
+-- Returns the delay and the tries of a task that recovery begins to follow.
 create or replace function rdq._first_delay(failure rdq.attempt, dead_reason text, since timestamptz, blames boolean, counts_tries boolean)
 returns rdq.recovery_task
 language plpgsql stable
@@ -176,9 +170,7 @@ begin
 end
 $$;
 
-comment on function rdq._first_delay(rdq.attempt, text, timestamptz, boolean, boolean) is
-'Returns the delay and the tries of a task that recovery begins to follow.';
-
+-- Stops following tasks, and counts what has become of them.
 create or replace function rdq._unfollow(task_ids uuid[], have_succeeded boolean default false) returns void
 language plpgsql
 -- Runs with the settings of its callers.
@@ -211,5 +203,3 @@ begin
   perform rdq._end_recoveries(changed);
 end
 $$;
-
-comment on function rdq._unfollow(uuid[], boolean) is 'Stops following tasks, and counts what has become of them.';

@@ -3,6 +3,7 @@
 --
 -- No probe comes before a Retry-After has passed, in a lane or queue that is paused, or beside those of a circuit breaker.
 
+-- Sends the probes that are due in a queue; first for news.
 create or replace function rdq._send_probes(state rdq.recovery_queue, every interval, most integer) returns void
 language plpgsql
 set enable_seqscan = off
@@ -61,8 +62,7 @@ begin
 end
 $$;
 
-comment on function rdq._send_probes(rdq.recovery_queue, interval, integer) is 'Sends the probes that are due in a queue; first for news.';
-
+-- Sends the task of an incident that has been due longest, or lets it wait again. Drops those on the way that it will never send.
 create or replace function rdq._send_probe(
   incident rdq.incident_record, every interval, has_news boolean, out is_sent boolean, out examined integer
 )
@@ -128,9 +128,7 @@ begin
 end
 $$;
 
-comment on function rdq._send_probe(rdq.incident_record, interval, boolean) is
-'Sends the task of an incident that has been due longest, or lets it wait again. Drops those on the way that it will never send.';
-
+-- Tells whether a task that has failed of an outage at a destination is due for a probe.
 create or replace function rdq._awaits_probe(destination uuid) returns boolean
 language plpgsql
 -- Runs with the settings of _send_probes(). Reads recovery_task_by_turn.
@@ -147,14 +145,12 @@ begin
 end
 $$;
 
-comment on function rdq._awaits_probe(uuid) is 'Tells whether a task that has failed of an outage at a destination is due for a probe.';
-
+-- Tells whether a person has paused the lane or queue of an incident.
 create or replace function rdq._recovery_is_paused(incident rdq.incident_record) returns boolean
 language sql stable
 return (select h.hold in ('queue_paused', 'paused') from rdq._hold_reason(incident.queue, incident.destination) h (hold)) is true;
 
-comment on function rdq._recovery_is_paused(rdq.incident_record) is 'Tells whether a person has paused the lane or queue of an incident.';
-
+-- Reads the outcomes of the probes of a queue. Returns how many more may be out, because the last ones have succeeded.
 create or replace function rdq._read_probes(state rdq.recovery_queue, every interval) returns integer
 language plpgsql
 -- Runs with the settings of _step_recovery().
@@ -214,6 +210,3 @@ begin
   return state.spare_probes;
 end
 $$;
-
-comment on function rdq._read_probes(rdq.recovery_queue, interval) is
-'Reads the outcomes of the probes of a queue. Returns how many more may be out, because the last ones have succeeded.';

@@ -162,6 +162,7 @@ $$;
 comment on function rdq.resume_recovery(text, text, text) is
 'Lets a stopped recovery go on, with a probe at the next tick. Errors: RD001, RD002, RD003, RD004, RD007, RD010.';
 
+-- Says what keeps the recovery of a broker's letters, or returns null.
 create or replace function rdq._wait_at_broker(incident rdq.incident_record) returns text
 language plpgsql stable
 -- Runs with the settings of recoveries().
@@ -188,8 +189,7 @@ begin
 end
 $$;
 
-comment on function rdq._wait_at_broker(rdq.incident_record) is 'Says what keeps the recovery of a broker''s letters, or returns null.';
-
+-- Returns the fingerprints of a cause whose recovery the caller may steer. Refuses (RD001, RD002, RD003, RD004, RD007) any other.
 create or replace function rdq._recovered_cause(queue text, cause text) returns text[]
 language plpgsql stable
 as $$
@@ -210,6 +210,3 @@ begin
   return rdq._fingerprints(filter);
 end
 $$;
-
-comment on function rdq._recovered_cause(text, text) is
-'Returns the fingerprints of a cause whose recovery the caller may steer. Refuses (RD001, RD002, RD003, RD004, RD007) any other.';

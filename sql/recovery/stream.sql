@@ -1,6 +1,7 @@
 -- Streams: the incidents that take turns with their probes. An outage has one stream, whatever its fingerprints. Beyond 25 lanes,
 -- a cause has one for all of them.
 
+-- Tells an incident and its stream of a task that may go at a time.
 create or replace function rdq._begin_recovery(incident_id uuid, every interval, due_at timestamptz, not_before timestamptz) returns void
 language plpgsql
 -- Runs with the settings of _follow_tasks().
@@ -27,9 +28,7 @@ begin
 end
 $$;
 
-comment on function rdq._begin_recovery(uuid, interval, timestamptz, timestamptz) is
-'Tells an incident and its stream of a task that may go at a time.';
-
+-- Returns the stream to which an incident belongs now.
 create or replace function rdq._stream_of(incident rdq.incident_record) returns uuid
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -50,15 +49,13 @@ begin
 end
 $$;
 
-comment on function rdq._stream_of(rdq.incident_record) is 'Returns the stream to which an incident belongs now.';
-
+-- Returns the shortest pause of a stream after so many failed probes.
 create or replace function rdq._rest(every interval, rests integer) returns interval
 language sql volatile
 -- Equal pauses could meet a partner that flaps in the same phase each time. These last "every" on average, and at most 5 % more.
 return case when rests < 4 then every / 2 ^ (4 - rests) else every * (1.05 - 0.2 * random() ^ 3) end;
 
-comment on function rdq._rest(interval, integer) is 'Returns the shortest pause of a stream after so many failed probes.';
-
+-- Puts an incident at the end of its stream's line. With a count of failed probes, the stream pauses.
 create or replace function rdq._await_turn(incident rdq.incident_record, pause interval default '0', failures bigint default null)
 returns void
 language plpgsql
@@ -82,9 +79,7 @@ begin
 end
 $$;
 
-comment on function rdq._await_turn(rdq.incident_record, interval, bigint) is
-'Puts an incident at the end of its stream''s line. With a count of failed probes, the stream pauses.';
-
+-- Returns the resting incident of a stream that probes next, if it has any.
 create or replace function rdq._next_in_turn(stream rdq.probe_stream) returns rdq.incident_record
 language plpgsql stable
 set enable_seqscan = off
@@ -109,8 +104,7 @@ begin
 end
 $$;
 
-comment on function rdq._next_in_turn(rdq.probe_stream) is 'Returns the resting incident of a stream that probes next, if it has any.';
-
+-- Lets incidents probe now, whatever their pauses; but not twice within "every".
 create or replace function rdq._give_news(incident_ids uuid[], every interval) returns void
 language plpgsql
 -- Runs with the settings of its callers.
@@ -121,8 +115,7 @@ begin
 end
 $$;
 
-comment on function rdq._give_news(uuid[], interval) is 'Lets incidents probe now, whatever their pauses; but not twice within "every".';
-
+-- Ends the recovery of those of the incidents that rest, and have no task left.
 create or replace function rdq._end_recoveries(incident_ids uuid[]) returns void
 language plpgsql
 -- Runs with the settings of its callers.
@@ -147,8 +140,7 @@ begin
 end
 $$;
 
-comment on function rdq._end_recoveries(uuid[]) is 'Ends the recovery of those of the incidents that rest, and have no task left.';
-
+-- Audits the first probe of a recovery, or its end.
 create or replace function rdq._audit_incident(i rdq.incident_record, action text) returns void
 language plpgsql
 as $$
@@ -166,5 +158,3 @@ begin
   perform set_config('rdq.actor', own_actor, true);
 end
 $$;
-
-comment on function rdq._audit_incident(rdq.incident_record, text) is 'Audits the first probe of a recovery, or its end.';

@@ -11,6 +11,7 @@
 -- actions/recover.sql says what is never sent, and doubtful.sql which 404s and redirects count. "News" is a reason to go early: a
 -- successful probe, a success where all had failed, or a new code version.
 
+-- Does a step of the recoveries of some queues, which handles about max_tasks tasks in all. Returns how soon there is more to do.
 create or replace function rdq._recover(max_tasks integer, queues text[]) returns interval
 language plpgsql
 set enable_seqscan = off
@@ -47,9 +48,7 @@ begin
 end
 $$;
 
-comment on function rdq._recover(integer, text[]) is
-'Does a step of the recoveries of some queues, which handles about max_tasks tasks in all. Returns how soon there is more to do.';
-
+-- Does a step of recovery in a queue that the caller has locked. If the setting was removed, it sends nothing, and forgets all.
 create or replace function rdq._step_recovery(state rdq.recovery_queue, most integer) returns interval
 language plpgsql
 -- Runs with the settings of _recover().
@@ -127,6 +126,3 @@ begin
   ) - moment) end;
 end
 $$;
-
-comment on function rdq._step_recovery(rdq.recovery_queue, integer) is
-'Does a step of recovery in a queue that the caller has locked. If the setting was removed, it sends nothing, and forgets all.';

@@ -2,6 +2,7 @@
 --
 -- The upgrade calls it, and so does each tick, because a call that began before the upgrade may start one more.
 
+-- Moves the rows of rdq.redrive_run and rdq.purge_run into rdq.run. Skips those that are locked.
 create or replace function rdq._adopt_runs() returns void
 language plpgsql
 as $$
@@ -58,8 +59,7 @@ begin
 end
 $$;
 
-comment on function rdq._adopt_runs() is 'Moves the rows of rdq.redrive_run and rdq.purge_run into rdq.run. Skips those that are locked.';
-
+-- Stores the ids that an unfinished run of an earlier revision has yet to get to.
 create or replace function rdq._adopt_tasks(run rdq.run, cursor_at timestamptz, cursor_id uuid) returns rdq.run
 language plpgsql
 set enable_nestloop = on
@@ -95,5 +95,3 @@ begin
   return run;
 end
 $$;
-
-comment on function rdq._adopt_tasks(rdq.run, timestamptz, uuid) is 'Stores the ids that an unfinished run of an earlier revision has yet to get to.';

@@ -2,6 +2,7 @@
 --
 -- The upgrade calls it, and so does each tick, because a call that began before the upgrade may write more.
 
+-- Empties the tables in which earlier revisions kept announcements and recoveries.
 create or replace function rdq._adopt_incidents() returns void
 language plpgsql
 set enable_seqscan = off
@@ -87,5 +88,3 @@ begin
   end loop;
 end
 $$;
-
-comment on function rdq._adopt_incidents() is 'Empties the tables in which earlier revisions kept announcements and recoveries.';

@@ -91,6 +91,8 @@ once the clock is right, and again until it returns 0: one call takes 10,000 of 
 
 Deadlines, the ends of pauses, the history and the audit stay as they are. Errors: RD001, RD003, RD004, RD007, RD010.';
 
+-- Returns up to most things of each kind in a queue that wait for a clock that was ahead, with the time that shows it. It
+-- examines only reach of each kind, or all if that is null.
 create or replace function rdq._ahead_of_clock(settings rdq.queue, most integer, reach integer)
 returns table (kind text, id uuid, at timestamptz)
 language plpgsql stable
@@ -185,10 +187,7 @@ begin
 end
 $$;
 
-comment on function rdq._ahead_of_clock(rdq.queue, integer, integer) is
-'Returns up to most things of each kind in a queue that wait for a clock that was ahead, with the time that shows it. It
-examines only reach of each kind, or all if that is null.';
-
+-- Finds queues with times that were stored while the clock was ahead. Without deep, it examines the last 20 of each kind.
 create or replace function rdq._doctor_clock(patterns text[], deep boolean)
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -202,6 +201,3 @@ as $$
   cross join lateral rdq._ahead_of_clock(q.settings, 1, case when not deep then 20 end) a
   group by q.queue
 $$;
-
-comment on function rdq._doctor_clock(text[], boolean) is
-'Finds queues with times that were stored while the clock was ahead. Without deep, it examines the last 20 of each kind.';

@@ -1,5 +1,6 @@
 -- Deadlines: a waiting task whose deadline has passed dies, also if no worker would claim it.
 
+-- Buries waiting tasks whose deadline has passed, also in paused queues.
 create or replace function rdq._give_up(max_tasks integer, queues text[]) returns bigint
 language plpgsql
 set enable_seqscan = off
@@ -37,6 +38,3 @@ begin
   return coalesce(cardinality(deaths), 0);
 end
 $$;
-
-comment on function rdq._give_up(integer, text[]) is
-'Buries waiting tasks whose deadline has passed, also in paused queues.';

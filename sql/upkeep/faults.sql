@@ -2,6 +2,7 @@
 -- other work, until it succeeds, so that it undoes nothing else. After a timeout, or where the application has triggers or foreign keys
 -- on rdq's tables, each try waits for a backoff, so that it takes about a tenth of one worker's time.
 
+-- Returns the faults of these queues and of the caller's runs, the oldest first.
 create or replace function rdq._faults_in(queues text[]) returns rdq.upkeep_fault[]
 language plpgsql
 as $$
@@ -26,8 +27,7 @@ begin
 end
 $$;
 
-comment on function rdq._faults_in(text[]) is 'Returns the faults of these queues and of the caller''s runs, the oldest first.';
-
+-- Returns a fault that has just happened.
 create or replace function rdq._fault(part text, subject text, began_at timestamptz, code text, message text) returns rdq.upkeep_fault
 language sql
 as $$
@@ -37,8 +37,7 @@ as $$
     rdq._clip(message, 1024), true
 $$;
 
-comment on function rdq._fault(text, text, timestamptz, text, text) is 'Returns a fault that has just happened.';
-
+-- Stores a fault. Returns false if it cannot, as in a read-only transaction.
 create or replace function rdq._note_fault(fault rdq.upkeep_fault) returns boolean
 language plpgsql
 as $$
@@ -51,8 +50,7 @@ exception when others then
 end
 $$;
 
-comment on function rdq._note_fault(rdq.upkeep_fault) is 'Stores a fault. Returns false if it cannot, as in a read-only transaction.';
-
+-- Deletes a fault. Returns null if it is gone, or if another tick is trying it again.
 create or replace function rdq._clear_fault(part text, subject text) returns boolean
 language sql
 as $$
@@ -61,8 +59,7 @@ as $$
   returning true
 $$;
 
-comment on function rdq._clear_fault(text, text) is 'Deletes a fault. Returns null if it is gone, or if another tick is trying it again.';
-
+-- Tells whether a tick may fire triggers or foreign keys of the application.
 create or replace function rdq._has_host_triggers() returns boolean
 language sql stable
 as $$
@@ -73,8 +70,7 @@ as $$
   )
 $$;
 
-comment on function rdq._has_host_triggers() is 'Tells whether a tick may fire triggers or foreign keys of the application.';
-
+-- Lets a deferred key fail in its part. At the commit, it would undo the whole tick.
 create or replace function rdq._undefer_constraints() returns void
 language plpgsql
 as $$
@@ -85,8 +81,7 @@ exception when others then
 end
 $$;
 
-comment on function rdq._undefer_constraints() is 'Lets a deferred key fail in its part. At the commit, it would undo the whole tick.';
-
+-- Finds the faults of ticks, and foreign keys into rdq, which are their usual cause.
 create or replace function rdq._doctor_faults(patterns text[]) returns table (severity text, subject text, finding text, advice text)
 language sql stable
 as $$
@@ -111,5 +106,3 @@ as $$
   where c.contype = 'f' and c.conparentid = 0 and (patterns is null or '%' = any (patterns))
     and (select t.relnamespace from pg_class t where t.oid = c.confrelid) = to_regnamespace('rdq')
 $$;
-
-comment on function rdq._doctor_faults(text[]) is 'Finds the faults of ticks, and foreign keys into rdq, which are their usual cause.';

@@ -1,5 +1,6 @@
 -- Outcomes: a tick reads each of the engine's notes once, into the record of incidents, and then tells recovery and the chat.
 
+-- Brings the incidents of some queues up to date. Returns zero if notes are left.
 create or replace function rdq._read_outcomes(max_tasks integer, queues text[]) returns interval
 language plpgsql
 set enable_seqscan = off
@@ -76,6 +77,3 @@ begin
   return again_in;
 end
 $$;
-
-comment on function rdq._read_outcomes(integer, text[]) is
-'Brings the incidents of some queues up to date. Returns zero if notes are left.';

@@ -1,5 +1,6 @@
 -- Part: one kind of periodic work, such as retention, which succeeds or fails by itself. Its subjects are queues or runs.
 
+-- Does a part for all subjects without a fault, or for the one that is retried. handled is null if it was not tried.
 create or replace function rdq._try_part(
   part text, retried text, queues text[], faults rdq.upkeep_fault[], max_tasks integer, spare interval, slow_after interval,
   out began_at timestamptz, out handled integer, out purged integer, out again_in interval, out fault rdq.upkeep_fault
@@ -71,9 +72,7 @@ exception when others or query_canceled then
 end
 $$;
 
-comment on function rdq._try_part(text, text, text[], rdq.upkeep_fault[], integer, interval, interval) is
-'Does a part for all subjects without a fault, or for the one that is retried. handled is null if it was not tried.';
-
+-- Returns the queues or the ids of the runs that a part takes one by one. An empty text stands for all queues at once.
 create or replace function rdq._tick_subjects(part text, retried text, queues text[], aside text[], most integer) returns text[]
 language plpgsql
 set enable_seqscan = off
@@ -116,6 +115,3 @@ begin
   return case when retried = '' and part not in ('upgrade', 'old runs', 'stacks') then queues else array[''] end;
 end
 $$;
-
-comment on function rdq._tick_subjects(text, text, text[], text[], integer) is
-'Returns the queues or the ids of the runs that a part takes one by one. An empty text stands for all queues at once.';

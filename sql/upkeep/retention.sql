@@ -1,5 +1,7 @@
 -- Retention: deletes ended tasks after keep_succeeded or keep_dead.
 
+-- Returns how long a queue keeps its successes. In a broker's source the default means two weeks, because a success is only
+-- presumed there, and rdq may have the last copy of the message.
 create or replace function rdq._keep_succeeded(settings rdq.queue) returns interval
 language plpgsql stable
 as $$
@@ -11,10 +13,7 @@ begin
 end
 $$;
 
-comment on function rdq._keep_succeeded(rdq.queue) is
-'Returns how long a queue keeps its successes. In a broker''s source the default means two weeks, because a success is only
-presumed there, and rdq may have the last copy of the message.';
-
+-- Locks and returns up to most batches that retention may delete.
 create or replace function rdq._past_retention(queues text[], each_most integer, most integer)
 returns table (queue text, task_ids uuid[], setting text)
 language plpgsql
@@ -75,8 +74,9 @@ begin
 end
 $$;
 
-comment on function rdq._past_retention(text[], integer, integer) is 'Locks and returns up to most batches that retention may delete.';
-
+-- Deletes ended tasks whose retention has passed, with a row of the audit for each batch of a queue. Succeeded tasks
+-- are deleted in batches, at most one hour late. Dead letters are deleted only if keep_dead is set, and not while an
+-- unfinished redrive of their queue may still send them.
 create or replace function rdq._retain_queue(queue text, max_tasks integer, inout bytes_left bigint, out total integer)
 language plpgsql
 as $$
@@ -95,8 +95,3 @@ begin
   end loop;
 end
 $$;
-
-comment on function rdq._retain_queue(text, integer, bigint) is
-'Deletes ended tasks whose retention has passed, with a row of the audit for each batch of a queue. Succeeded tasks
-are deleted in batches, at most one hour late. Dead letters are deleted only if keep_dead is set, and not while an
-unfinished redrive of their queue may still send them.';

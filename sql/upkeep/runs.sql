@@ -1,5 +1,6 @@
 -- Runs: which ones a tick continues, and how soon again.
 
+-- Returns how soon a run may have more to do, after a step of so many tasks.
 create or replace function rdq._next_step_in(run rdq.run, handled bigint) returns interval
 language sql
 as $$
@@ -10,8 +11,8 @@ as $$
   end
 $$;
 
-comment on function rdq._next_step_in(rdq.run, bigint) is 'Returns how soon a run may have more to do, after a step of so many tasks.';
-
+-- Tells whether a run takes from a queue that matches patterns. queues are the patterns of the operator who
+-- started it.
 create or replace function rdq._serves_run(queues text[], filter jsonb, patterns text[]) returns boolean
 language sql stable
 -- A run stays locked until the transaction of whoever continues it has ended, and that may be left open. So only
@@ -20,7 +21,3 @@ return patterns is null or '%' = any (patterns) or case
   when filter ->> 'queue' is not null then rdq._permitted(filter ->> 'queue', patterns)
   else exists (select from rdq.queue q where rdq._permitted(q.queue, patterns) and rdq._permitted(q.queue, queues))
 end;
-
-comment on function rdq._serves_run(text[], jsonb, text[]) is
-'Tells whether a run takes from a queue that matches patterns. queues are the patterns of the operator who
-started it.';

@@ -36,6 +36,7 @@ tick without an error. So give a tick a statement of its own.
 
 Errors: RD001, RD002, RD007.';
 
+-- Does the work of tick(), and says how soon its runs may have more to do.
 create or replace function rdq._tick(
   max_tasks integer, queues text[], spare interval,
   out reclaimed bigint, out given_up bigint, out redriven bigint, out purged bigint, out problems text[], out redrive_in interval, out other_in interval
@@ -119,5 +120,3 @@ begin
   from unnest(faults) f;
 end
 $$;
-
-comment on function rdq._tick(integer, text[], interval) is 'Does the work of tick(), and says how soon its runs may have more to do.';

@@ -32,6 +32,8 @@ row means that nothing was found. The severities are:
 The check is cheap. With `deep`, it also reads every task, and finds those whose rows somebody has changed by
 hand, and it checks that no lane has lost its turn.';
 
+-- Does the work of doctor(), with the owner's rights. sessions is what the caller may see of pg_stat_activity: pid,
+-- name, and when the transaction began.
 create or replace function rdq._doctor(deep boolean, sessions jsonb)
 returns table (severity text, subject text, finding text, advice text)
 language sql stable security definer
@@ -75,7 +77,3 @@ as $$
   ) f
   order by array_position(array['error', 'warning', 'info'], f.severity), f.subject, f.finding
 $$;
-
-comment on function rdq._doctor(boolean, jsonb) is
-'Does the work of doctor(), with the owner''s rights. sessions is what the caller may see of pg_stat_activity: pid,
-name, and when the transaction began.';

@@ -1,5 +1,6 @@
 -- Doctor, the roles: finds those that may do less than they were granted, or can read more.
 
+-- Finds what PUBLIC may use, roles that lack privileges of their capability, and harmful settings of roles.
 create or replace function rdq._doctor_access()
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -44,9 +45,7 @@ as $$
   where s.finding is not null
 $$;
 
-comment on function rdq._doctor_access() is
-'Finds what PUBLIC may use, roles that lack privileges of their capability, and harmful settings of roles.';
-
+-- Finds roles that can read payloads in the tables, whatever their capabilities are. The owner and superusers can anyway.
 create or replace function rdq._doctor_readers()
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -68,6 +67,3 @@ as $$
     limit 100
   ) r
 $$;
-
-comment on function rdq._doctor_readers() is
-'Finds roles that can read payloads in the tables, whatever their capabilities are. The owner and superusers can anyway.';

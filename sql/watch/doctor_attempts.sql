@@ -1,5 +1,6 @@
 -- Doctor, the attempts: finds those that hang, runners that fail them, and schedules that allow fewer than they seem to.
 
+-- Finds attempts that hang, runners that fail them, and schedules that end early.
 create or replace function rdq._doctor_attempts(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -49,8 +50,7 @@ as $$
   where rdq._permitted(q.queue, patterns)
 $$;
 
-comment on function rdq._doctor_attempts(text[]) is 'Finds attempts that hang, runners that fail them, and schedules that end early.';
-
+-- Says what to do about the long attempts of a queue, of which this task has one.
 create or replace function rdq._advice_on_attempt(queue text, task_id uuid) returns text
 language sql stable
 return coalesce(
@@ -60,8 +60,8 @@ return coalesce(
     '  -- if they hang, restart their runners, which hands the tasks back, and give the queue a handler_timeout', queue)
 );
 
-comment on function rdq._advice_on_attempt(text, uuid) is 'Says what to do about the long attempts of a queue, of which this task has one.';
-
+-- Returns those of some queues whose workers spend half or more of their attempts on some that hang, or that have run for an hour
+-- without a precedent. More slots would not help them for long. finding continues a sentence about the tasks that wait.
 create or replace function rdq._held_slots(queues text[], patterns text[]) returns table (queue text, finding text, advice text)
 language plpgsql stable
 set enable_seqscan = off
@@ -102,7 +102,3 @@ begin
   where 2 * a.long >= r.attempts;
 end
 $$;
-
-comment on function rdq._held_slots(text[], text[]) is
-'Returns those of some queues whose workers spend half or more of their attempts on some that hang, or that have run for an hour
-without a precedent. More slots would not help them for long. finding continues a sentence about the tasks that wait.';

@@ -1,5 +1,7 @@
 -- Doctor, the sources: finds intakes that are missing or unsafe, and windows that are too short.
 
+-- Finds sources whose letters are not read, not decoded, not sent or not settled, come back after their window, or have no
+-- identity.
 create or replace function rdq._doctor_sources(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -86,6 +88,3 @@ as $$
   where f.why is not null
   group by s.queue, s.advice, f.what
 $$;
-
-comment on function rdq._doctor_sources(text[]) is
-'Finds sources whose letters are not read, not decoded, not sent or not settled, come back after their window, or have no identity.';

@@ -4,6 +4,7 @@
 -- names one lane, and counts the others. The name of a lane may come from a stranger, and be long. So advice never
 -- contains it, and finds the lane by one of its tasks instead.
 
+-- Finds lanes that have stopped. Its checks run with its settings, and each returns one lane and how many it found.
 create or replace function rdq._doctor_lanes(patterns text[], deep boolean)
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -30,9 +31,7 @@ as $$
   where rdq._permitted(q.queue, patterns)
 $$;
 
-comment on function rdq._doctor_lanes(text[], boolean) is
-'Finds lanes that have stopped. Its checks run with its settings, and each returns one lane and how many it found.';
-
+-- Finds strict lanes whose first task is a dead letter.
 create or replace function rdq._doctor_dead_heads(settings rdq.queue)
 returns table (lane text, lanes bigint, finding text, advice text)
 language sql stable
@@ -52,8 +51,7 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._doctor_dead_heads(rdq.queue) is 'Finds strict lanes whose first task is a dead letter.';
-
+-- Finds lanes whose breaker is open or probing.
 create or replace function rdq._doctor_breakers(settings rdq.queue)
 returns table (lane text, lanes bigint, finding text, advice text)
 language sql stable
@@ -72,8 +70,7 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._doctor_breakers(rdq.queue) is 'Finds lanes whose breaker is open or probing.';
-
+-- Finds lanes in which a rate would help, and those in which a breaker would, among those of the next retries.
 create or replace function rdq._doctor_unguarded_lanes(settings rdq.queue)
 returns table (lane text, lanes bigint, finding text, advice text)
 language sql stable
@@ -108,9 +105,7 @@ as $$
   order by l.is_throttled, a.failed desc, l.lane_id
 $$;
 
-comment on function rdq._doctor_unguarded_lanes(rdq.queue) is
-'Finds lanes in which a rate would help, and those in which a breaker would, among those of the next retries.';
-
+-- Finds lanes whose pause has no end while tasks are due.
 create or replace function rdq._doctor_paused_lanes(settings rdq.queue)
 returns table (lane text, lanes bigint, finding text, advice text)
 language sql stable
@@ -126,8 +121,7 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._doctor_paused_lanes(rdq.queue) is 'Finds lanes whose pause has no end while tasks are due.';
-
+-- Finds lanes that could start a task, but that no claim will look at. With deep, it looks at every lane.
 create or replace function rdq._doctor_stranded_lanes(settings rdq.queue, deep boolean)
 returns table (lane text, lanes bigint, finding text, advice text)
 language sql stable
@@ -156,9 +150,7 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._doctor_stranded_lanes(rdq.queue, boolean) is
-'Finds lanes that could start a task, but that no claim will look at. With deep, it looks at every lane.';
-
+-- Returns since when a lane of a queue has waited for nothing but a worker. It ignores the last minute.
 create or replace function rdq._lanes_ready_since(settings rdq.queue) returns timestamptz
 language sql stable
 -- Runs with the settings of its caller.
@@ -181,9 +173,7 @@ as $$
   where d.due_at is not null
 $$;
 
-comment on function rdq._lanes_ready_since(rdq.queue) is
-'Returns since when a lane of a queue has waited for nothing but a worker. It ignores the last minute.';
-
+-- Returns the oldest ticket of a lane, if it has been due for a minute.
 create or replace function rdq._overdue_in_lane(lane_id uuid) returns table (task_id uuid, due_at timestamptz)
 language sql stable
 -- Inlined into its callers.
@@ -194,5 +184,3 @@ as $$
   order by d.due_at
   limit 1
 $$;
-
-comment on function rdq._overdue_in_lane(uuid) is 'Returns the oldest ticket of a lane, if it has been due for a minute.';

@@ -1,6 +1,7 @@
 -- Doctor, multixacts: submits that join one task at the same time share a row lock, and each new sharer makes PostgreSQL store
 -- the list of all of them. It has room for 2^32 such members until a vacuum has frozen every table of the server.
 
+-- Warns well before autovacuum begins to freeze in a hurry, which it does at half.
 create or replace function rdq._doctor_multixacts(members numeric)
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -14,8 +15,7 @@ as $$
   where members > 2 ^ 30
 $$;
 
-comment on function rdq._doctor_multixacts(numeric) is 'Warns well before autovacuum begins to freeze in a hurry, which it does at half.';
-
+-- Estimates how many members the multixacts of the server have.
 create or replace function rdq._multixact_members() returns numeric
 language sql stable
 as $$
@@ -25,5 +25,3 @@ as $$
     / (1 + sum(s.blks_zeroed) filter (where s.name ~* 'offset'))
   from pg_stat_slru s
 $$;
-
-comment on function rdq._multixact_members() is 'Estimates how many members the multixacts of the server have.';

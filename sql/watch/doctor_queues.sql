@@ -1,5 +1,6 @@
 -- Doctor, the queues: finds work that is not done, and says who should do it.
 
+-- Finds queues whose work is not done: tasks that have been due for long, paused queues, and expired leases.
 create or replace function rdq._doctor_waiting(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -95,9 +96,8 @@ as $$
   where q.expired_for > interval '30 seconds' and e.span > interval '30 seconds'
 $$;
 
-comment on function rdq._doctor_waiting(text[]) is
-'Finds queues whose work is not done: tasks that have been due for long, paused queues, and expired leases.';
-
+-- Returns whether anybody works on a queue: how many runners were seen, and whether a worker holds a lease. finding
+-- says the same in words.
 create or replace function rdq._workers_of(queue text, out alive bigint, out held boolean, out finding text)
 language sql stable
 set enable_seqscan = off
@@ -129,10 +129,7 @@ as $$
   ) l
 $$;
 
-comment on function rdq._workers_of(text) is
-'Returns whether anybody works on a queue: how many runners were seen, and whether a worker holds a lease. finding
-says the same in words.';
-
+-- Tells whether the latest success of a queue was in rdq.work, less than a minute ago.
 create or replace function rdq._is_between_calls(queue text) returns boolean
 language sql stable
 -- Each call of rdq.work removes its entry when it ends, so only its successes show that one was there a moment ago.
@@ -142,8 +139,7 @@ return exists (
   where starts_with(s.runner collate "C", 'rdq.work-') and s.finished_at > statement_timestamp() - interval '1 minute'
 );
 
-comment on function rdq._is_between_calls(text) is 'Tells whether the latest success of a queue was in rdq.work, less than a minute ago.';
-
+-- Says how many tasks of a queue are due, with or without those in lanes.
 create or replace function rdq._due_tasks(queue text, with_lanes boolean) returns text
 language sql stable
 -- Runs with the settings of _doctor_waiting().
@@ -157,8 +153,7 @@ as $$
   ) d
 $$;
 
-comment on function rdq._due_tasks(text, boolean) is 'Says how many tasks of a queue are due, with or without those in lanes.';
-
+-- Finds errors with which ten or more tasks of one handler wait for a retry: the three most frequent of each queue.
 create or replace function rdq._doctor_retrying(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -190,9 +185,8 @@ as $$
   where rdq._permitted(q.queue, patterns)
 $$;
 
-comment on function rdq._doctor_retrying(text[]) is
-'Finds errors with which ten or more tasks of one handler wait for a retry: the three most frequent of each queue.';
-
+-- Returns waiting tasks that may have a history. It looks at the oldest thousand tickets and at the next thousand after a
+-- moment, with and without a lane, and returns at most so many of each.
 create or replace function rdq._tried_tasks(queue text, moment timestamptz, most integer) returns table (task_id uuid, life integer)
 language sql stable
 -- Inlined into its callers. Reads due_by_time and due_in_lanes.
@@ -223,10 +217,7 @@ as $$
   ) d
 $$;
 
-comment on function rdq._tried_tasks(text, timestamptz, integer) is
-'Returns waiting tasks that may have a history. It looks at the oldest thousand tickets and at the next thousand after a
-moment, with and without a lane, and returns at most so many of each.';
-
+-- Finds queues in which nobody ticks: tasks wait beyond their deadline, or old claim requests or counts of deaths pile up.
 create or replace function rdq._doctor_upkeep(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -261,9 +252,7 @@ as $$
   where rdq._permitted(q.queue, patterns) and w.span > interval '5 minutes'
 $$;
 
-comment on function rdq._doctor_upkeep(text[]) is
-'Finds queues in which nobody ticks: tasks wait beyond their deadline, or old claim requests or counts of deaths pile up.';
-
+-- Finds queues that have dead letters, old fingerprints, or ended tasks that should have been deleted by now.
 create or replace function rdq._doctor_finished(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -339,9 +328,7 @@ as $$
     and not exists (select from rdq.source s where s.queue = q.queue)
 $$;
 
-comment on function rdq._doctor_finished(text[]) is
-'Finds queues that have dead letters, old fingerprints, or ended tasks that should have been deleted by now.';
-
+-- Counts the dead letters of a queue that were not cancelled; 1001 means more than a thousand.
 create or replace function rdq._failed_letters(queue text) returns bigint
 language plpgsql stable
 -- Runs with the settings of _doctor_finished().
@@ -373,9 +360,7 @@ begin
 end
 $$;
 
-comment on function rdq._failed_letters(text) is
-'Counts the dead letters of a queue that were not cancelled; 1001 means more than a thousand.';
-
+-- Finds runs that make no progress: they are halted or paused, or no runner continues them.
 create or replace function rdq._doctor_redrives(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -411,9 +396,7 @@ as $$
   where r.what is not null and rdq._may_see_redrive(r.queues, r.filter, patterns)
 $$;
 
-comment on function rdq._doctor_redrives(text[]) is
-'Finds runs that make no progress: they are halted or paused, or no runner continues them.';
-
+-- Finds settings on_dead and on_event whose target does not take their events.
 create or replace function rdq._doctor_events(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -445,8 +428,8 @@ as $$
   where s.target is not null and rdq._permitted(s.queue, patterns) and (t.is_gone or w.is_stuck or s.problem is not null)
 $$;
 
-comment on function rdq._doctor_events(text[]) is 'Finds settings on_dead and on_event whose target does not take their events.';
-
+-- Finds live runners with different versions of your code. Their version of rdq does not matter: a runner refuses an older
+-- schema itself, and works with every newer one.
 create or replace function rdq._doctor_versions()
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -465,7 +448,3 @@ as $$
   ) c
   having count(*) > 1
 $$;
-
-comment on function rdq._doctor_versions() is
-'Finds live runners with different versions of your code. Their version of rdq does not matter: a runner refuses an older
-schema itself, and works with every newer one.';

@@ -2,6 +2,7 @@
 --
 -- A role that may see less of the server is told less. Nothing here fails on a standby.
 
+-- Finds settings of the server and of this session that harm rdq.
 create or replace function rdq._doctor_settings()
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -37,8 +38,7 @@ as $$
   where b.finding is not null
 $$;
 
-comment on function rdq._doctor_settings() is 'Finds settings of the server and of this session that harm rdq.';
-
+-- Says what a setting does to rdq; null if it does no harm.
 create or replace function rdq._bad_setting(inout name text, value text, out finding text)
 language sql stable
 as $$
@@ -64,8 +64,7 @@ as $$
     end
 $$;
 
-comment on function rdq._bad_setting(text, text) is 'Says what a setting does to rdq; null if it does no harm.';
-
+-- Reads a timeout from a setting, which is in milliseconds if it has no unit; null if there is none.
 create or replace function rdq._timeout(value text) returns interval
 language sql stable
 as $$
@@ -78,9 +77,7 @@ as $$
   )
 $$;
 
-comment on function rdq._timeout(text) is
-'Reads a timeout from a setting, which is in milliseconds if it has no unit; null if there is none.';
-
+-- Tells whether the database's collation has changed since its indexes were built.
 create or replace function rdq._collation_has_changed() returns boolean
 language sql stable
 return (
@@ -89,9 +86,7 @@ return (
   where d.datname = current_database()
 );
 
-comment on function rdq._collation_has_changed() is
-'Tells whether the database''s collation has changed since its indexes were built.';
-
+-- Finds locks that other sessions have held for long and that hinder rdq.
 create or replace function rdq._doctor_locks(held_for interval default '1 minute')
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -123,9 +118,7 @@ as $$
   group by r.run_id
 $$;
 
-comment on function rdq._doctor_locks(interval) is
-'Finds locks that other sessions have held for long and that hinder rdq.';
-
+-- Warns when the server's notification queue fills up. usage is pg_notification_queue_usage().
 create or replace function rdq._doctor_notices(usage double precision)
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -138,9 +131,7 @@ as $$
   where usage > 0.25
 $$;
 
-comment on function rdq._doctor_notices(double precision) is
-'Warns when the server''s notification queue fills up. usage is pg_notification_queue_usage().';
-
+-- Finds sessions and standbys whose snapshot is older than held_for, or than held_xids transactions.
 create or replace function rdq._doctor_sessions(
   sessions jsonb,
   held_for interval default '5 minutes',
@@ -173,9 +164,8 @@ as $$
   where a.age is not null and (a.age > held_xids or a.began_at < statement_timestamp() - held_for)
 $$;
 
-comment on function rdq._doctor_sessions(jsonb, interval, bigint) is
-'Finds sessions and standbys whose snapshot is older than held_for, or than held_xids transactions.';
-
+-- Finds prepared transactions that are older than held_for, and replication slots whose snapshot is older than
+-- held_xids transactions.
 create or replace function rdq._doctor_snapshots(held_for interval default '5 minutes', held_xids bigint default 1000000)
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -200,10 +190,7 @@ as $$
   where age(s.xmin) > held_xids
 $$;
 
-comment on function rdq._doctor_snapshots(interval, bigint) is
-'Finds prepared transactions that are older than held_for, and replication slots whose snapshot is older than
-held_xids transactions.';
-
+-- Finds tables that autovacuum does not clean fast enough, and invalid indexes.
 create or replace function rdq._doctor_vacuum()
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -236,9 +223,7 @@ as $$
   where c.relnamespace = 'rdq'::regnamespace and not i.indisvalid
 $$;
 
-comment on function rdq._doctor_vacuum() is
-'Finds tables that autovacuum does not clean fast enough, and invalid indexes.';
-
+-- Finds tables and indexes larger than least_bytes that need, by an estimate, less than a quarter of their size.
 create or replace function rdq._doctor_bloat(least_bytes bigint default 67108864)
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -285,9 +270,8 @@ as $$
     )
 $$;
 
-comment on function rdq._doctor_bloat(bigint) is
-'Finds tables and indexes larger than least_bytes that need, by an estimate, less than a quarter of their size.';
-
+-- Returns what the server knows about each table: its live and dead rows, after how many dead rows autovacuum
+-- starts, and when it last ran.
 create or replace function rdq._table_facts()
 returns table (
   oid oid,
@@ -319,7 +303,3 @@ as $$
   ) o
   where c.relnamespace = 'rdq'::regnamespace and c.relkind = 'r'
 $$;
-
-comment on function rdq._table_facts() is
-'Returns what the server knows about each table: its live and dead rows, after how many dead rows autovacuum
-starts, and when it last ran.';

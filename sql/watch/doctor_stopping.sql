@@ -1,5 +1,6 @@
 -- Doctor, the kept slots: finds handlers that run on after their timeout or cancel, and so keep other tasks from starting.
 
+-- Names for each queue the handler that has outlived its attempt longest, among those that hold a key or fill a limit.
 create or replace function rdq._doctor_stopping(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -34,6 +35,3 @@ as $$
   ) s
   where rdq._permitted(q.queue, patterns)
 $$;
-
-comment on function rdq._doctor_stopping(text[]) is
-'Names for each queue the handler that has outlived its attempt longest, among those that hold a key or fill a limit.';

@@ -1,5 +1,6 @@
 -- Doctor, the tasks: finds those that cannot run as they were submitted, and rows that somebody has changed by hand.
 
+-- Finds handlers whose tasks were released twice in a row, because no runner has the handler or can run it.
 create or replace function rdq._doctor_unroutable(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -37,9 +38,8 @@ as $$
   group by n.queue, n.handler
 $$;
 
-comment on function rdq._doctor_unroutable(text[]) is
-'Finds handlers whose tasks were released twice in a row, because no runner has the handler or can run it.';
-
+-- Finds tasks that were submitted without the lane that their queue's settings need, or as text although they are JSON
+-- for an endpoint.
 create or replace function rdq._doctor_submits(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -92,10 +92,7 @@ as $$
   group by q.queue, t.handler
 $$;
 
-comment on function rdq._doctor_submits(text[]) is
-'Finds tasks that were submitted without the lane that their queue''s settings need, or as text although they are JSON
-for an endpoint.';
-
+-- Returns the latest tasks of a queue in each state, at most fifty. Those that ended more than a day ago are left out.
 create or replace function rdq._sample_tasks(queue text) returns setof rdq.task
 language sql stable
 -- Inlined into its caller.
@@ -105,9 +102,7 @@ as $$
   cross join lateral (select t.* from rdq.task t where t.id = s.task_id limit 1) t
 $$;
 
-comment on function rdq._sample_tasks(text) is
-'Returns the latest tasks of a queue in each state, at most fifty. Those that ended more than a day ago are left out.';
-
+-- Finds tickets and endpoints of queues that do not exist.
 create or replace function rdq._doctor_lost_queues(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -152,8 +147,7 @@ as $$
   from lost n
 $$;
 
-comment on function rdq._doctor_lost_queues(text[]) is 'Finds tickets and endpoints of queues that do not exist.';
-
+-- Finds tickets without a task, tasks without a ticket, and tasks with two. It reads every task.
 create or replace function rdq._doctor_tickets(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -194,6 +188,3 @@ as $$
   group by t.task_id
   having count(*) > 1
 $$;
-
-comment on function rdq._doctor_tickets(text[]) is
-'Finds tickets without a task, tasks without a ticket, and tasks with two. It reads every task.';

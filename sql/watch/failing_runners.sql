@@ -41,6 +41,7 @@ queue a runner leaves the list soon after its tasks have succeeded elsewhere, an
 
 Errors: RD001, RD007.';
 
+-- Does the work of failing_runners() for one queue, and the failures since a time.
 create or replace function rdq._failing_runners(queue text, since timestamptz)
 returns table (
   handler text, runner text, attempts bigint, failures bigint, other_attempts bigint, other_failures bigint,
@@ -134,8 +135,7 @@ begin
 end
 $$;
 
-comment on function rdq._failing_runners(text, timestamptz) is 'Does the work of failing_runners() for one queue, and the failures since a time.';
-
+-- Returns a sample of the attempts in a queue that have ended without success since a time.
 create or replace function rdq._latest_failures(queue text, since timestamptz)
 returns table (
   task_id uuid, handler text, runner text, started_at timestamptz, finished_at timestamptz, outcome text, attempt_no integer
@@ -174,6 +174,3 @@ begin
     and (a.outcome <> 'RELEASED' or a.claim_token is null);
 end
 $$;
-
-comment on function rdq._latest_failures(text, timestamptz) is
-'Returns a sample of the attempts in a queue that have ended without success since a time.';

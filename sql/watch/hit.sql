@@ -1,5 +1,6 @@
 -- Hit: in which part of a task a search finds a term, and what it says of that task.
 
+-- Returns the parts of what was submitted that have a term. An origin and an earlier payload count only if nothing is hidden.
 create or replace function rdq._parts_with(
   task_id uuid, dedupe_key text, lane text, headers jsonb, payload bytea, is_edited boolean, hidden jsonb, sieves bytea[], pattern text
 ) returns table (part text, content text)
@@ -28,9 +29,7 @@ as $$
     and rdq._has(decode(a.before ->> 'payload', 'base64'), sieves, pattern) and rdq._hidden_by_queue() -> a.queue = '[]'
 $$;
 
-comment on function rdq._parts_with(uuid, text, text, jsonb, bytea, boolean, jsonb, bytea[], text) is
-'Returns the parts of what was submitted that have a term. An origin and an earlier payload count only if nothing is hidden.';
-
+-- Returns the "matches" of a hit. They are not redacted, so only for an admin.
 create or replace function rdq._excerpts(task_id uuid, sieves bytea[], pattern text) returns jsonb
 language plpgsql stable
 -- Runs with the settings of _scan_tasks().
@@ -55,8 +54,7 @@ begin
 end
 $$;
 
-comment on function rdq._excerpts(uuid, bytea[], text) is 'Returns the "matches" of a hit. They are not redacted, so only for an admin.';
-
+-- Returns the part of the latest attempt of a task that has a term, if any has.
 create or replace function rdq._quoted_in(task_id uuid, sieves bytea[], pattern text) returns setof text
 language sql stable
 -- Inlined.
@@ -83,8 +81,7 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._quoted_in(uuid, bytea[], text) is 'Returns the part of the latest attempt of a task that has a term, if any has.';
-
+-- Adds to the hit of a task how that stands.
 create or replace function rdq._described(hit jsonb, term text) returns jsonb
 language plpgsql stable
 -- Runs with the settings of search().
@@ -103,8 +100,7 @@ begin
 end
 $$;
 
-comment on function rdq._described(jsonb, text) is 'Adds to the hit of a task how that stands.';
-
+-- Says in a line how a task stands.
 create or replace function rdq._task_in_words(task rdq.tasks) returns text
 language plpgsql stable
 -- Runs with the settings of search().
@@ -149,5 +145,3 @@ begin
   end;
 end
 $$;
-
-comment on function rdq._task_in_words(rdq.tasks) is 'Says in a line how a task stands.';

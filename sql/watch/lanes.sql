@@ -122,14 +122,14 @@ with the oldest. `failed` counts those that did not succeed, whatever their clas
 
 Errors: RD001, RD002, RD007.';
 
+-- Tells whether the counts of _last_attempts() make a lane failing.
 create or replace function rdq._is_failing(queue text, attempts bigint, failed bigint) returns boolean
 language sql stable
 as $$
   select 2 * failed > attempts and not rdq._returns(queue)
 $$;
 
-comment on function rdq._is_failing(text, bigint, bigint) is 'Tells whether the counts of _last_attempts() make a lane failing.';
-
+-- Returns one row with the counts of lane_health(). unanswered counts the failures that would count for a breaker.
 create or replace function rdq._last_attempts(settings rdq.queue, lane_id uuid)
 returns table (attempts bigint, failed bigint, error_type text, succeeded_at timestamptz, unanswered bigint)
 language sql stable
@@ -149,9 +149,7 @@ as $$
   ) a
 $$;
 
-comment on function rdq._last_attempts(rdq.queue, uuid) is
-'Returns one row with the counts of lane_health(). unanswered counts the failures that would count for a breaker.';
-
+-- Returns the lanes that rdq.lanes shows of a queue, if the caller may see it.
 create or replace function rdq._lane_names(queue text) returns setof text
 language plpgsql stable security definer rows 10
 set search_path = pg_catalog, pg_temp
@@ -184,8 +182,7 @@ begin
 end
 $$;
 
-comment on function rdq._lane_names(text) is 'Returns the lanes that rdq.lanes shows of a queue, if the caller may see it.';
-
+-- Returns up to 200 lanes of a queue that are failing, and have dead letters that were not cancelled.
 create or replace function rdq._dying_lanes(settings rdq.queue) returns uuid[]
 language plpgsql stable
 -- Runs with the settings of _lane_names().
@@ -209,8 +206,6 @@ begin
   );
 end
 $$;
-
-comment on function rdq._dying_lanes(rdq.queue) is 'Returns up to 200 lanes of a queue that are failing, and have dead letters that were not cancelled.';
 
 create or replace view rdq.lanes with (security_barrier) as
 select q.queue, n.lane collate "C" as lane, s.*

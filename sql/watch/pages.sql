@@ -165,6 +165,7 @@ under each queue in which the redrive matched something.
 
 Errors: RD002.';
 
+-- Returns the ids of a page of rdq.tasks(), in its order, each with the time by which it is sorted.
 create or replace function rdq._task_keys(queue text, status text, max_rows integer, after text)
 returns table (task_id uuid, at timestamptz)
 language plpgsql stable
@@ -223,6 +224,3 @@ begin
   end case;
 end
 $$;
-
-comment on function rdq._task_keys(text, text, integer, text) is
-'Returns the ids of a page of rdq.tasks(), in its order, each with the time by which it is sorted.';

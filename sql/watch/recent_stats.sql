@@ -109,6 +109,7 @@ flight, because a limit may hold the others back. It is at least 1 while a deadl
 running or a probe of recovery is due, since these need `rdq.tick`. Tasks that are back at their broker need one slot together, and their part of
 `in_flight` comes from the last count.';
 
+-- Tells whether a probe of a queue is due, or recovery has yet to learn of an outcome or a death.
 create or replace function rdq._recovery_needs_tick(queue text) returns boolean
 language plpgsql stable
 -- Runs with the settings of recent_queue_stats().
@@ -128,8 +129,6 @@ begin
   );
 end
 $$;
-
-comment on function rdq._recovery_needs_tick(text) is 'Tells whether a probe of a queue is due, or recovery has yet to learn of an outcome or a death.';
 
 create or replace function rdq.queue_overview()
 returns table (
@@ -212,6 +211,7 @@ comment on function rdq.queue_health(boolean) is
   1,001. It compares with up to 1,000 successes of the queue. If fewer than five are of that handler, an attempt must also have
   run for a day, and for the queue''s `handler_timeout`.';
 
+-- Counts the dead letters of a queue that were cancelled and the others, and finds the oldest of these.
 create or replace function rdq._count_dead(queue text, out failed bigint, out cancelled bigint, out oldest_failed_at timestamptz)
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -229,8 +229,7 @@ begin
 end
 $$;
 
-comment on function rdq._count_dead(text) is 'Counts the dead letters of a queue that were cancelled and the others, and finds the oldest of these.';
-
+-- Looks at so many dead letters of a queue from a time on, the oldest first, and returns those that were not cancelled.
 create or replace function rdq._failed_since(queue text, since timestamptz, looks integer) returns table (dead_at timestamptz)
 language sql stable
 -- Inlined. Reads dead_by_queue. The condition on the queue is not an equality, because dead_by_time would have the order too.
@@ -245,9 +244,6 @@ as $$
   ) d
   where d.reason <> 'CANCELLED'
 $$;
-
-comment on function rdq._failed_since(text, timestamptz, integer) is
-'Looks at so many dead letters of a queue from a time on, the oldest first, and returns those that were not cancelled.';
 
 create or replace function rdq.refresh_queue_stats() returns void
 language plpgsql security definer
@@ -295,6 +291,7 @@ comment on function rdq.refresh_queue_stats() is
 or if the last count is recent: a count that took one second is good for 100 seconds. If counting is quick,
 nothing is stored. Errors: RD007.';
 
+-- Returns the last count, or null if there is none or it has expired.
 create or replace function rdq._stored_count() returns rdq.queue_count
 language plpgsql stable
 as $$
@@ -308,11 +305,7 @@ begin
 end
 $$;
 
-comment on function rdq._stored_count() is 'Returns the last count, or null if there is none or it has expired.';
-
+-- Returns from which duration on counting the tasks is so slow that the result is stored.
 create or replace function rdq._slow_count() returns interval
 language sql immutable
 return interval '20 milliseconds';
-
-comment on function rdq._slow_count() is
-'Returns from which duration on counting the tasks is so slow that the result is stored.';

@@ -15,6 +15,8 @@ comment on view rdq.running_tasks is
 'The tasks that workers hold: who holds each, since when, and for how long that is (`attempt_age`). A message that is back at
 its broker is `IN_FLIGHT` too, but is not here.';
 
+-- Returns the leases of a queue that have neither expired nor been sent to a broker, and those that rdq.work holds beyond their
+-- end.
 create or replace function rdq._renewed_leases(queue text) returns setof rdq.lease
 language sql stable
 -- Inlined into its callers. Reads lease_by_expiry.
@@ -30,9 +32,9 @@ as $$
   ) l
 $$;
 
-comment on function rdq._renewed_leases(text) is
-'Returns the leases of a queue that have neither expired nor been sent to a broker, and those that rdq.work holds beyond their end.';
-
+-- Returns those of the 1,001 oldest attempts of a queue that have run for five minutes, and ten times as long as any known success
+-- of their handler. usual is the longest of these successes, if there are five. Without it, an attempt counts as hung only after a
+-- day, or after the handler_timeout if that is longer.
 create or replace function rdq._long_attempts(settings rdq.queue)
 returns table (task_id uuid, handler text, runner text, age interval, usual interval, is_hung boolean)
 language plpgsql stable
@@ -70,11 +72,7 @@ begin
 end
 $$;
 
-comment on function rdq._long_attempts(rdq.queue) is
-'Returns those of the 1,001 oldest attempts of a queue that have run for five minutes, and ten times as long as any known success
-of their handler. usual is the longest of these successes, if there are five. Without it, an attempt counts as hung only after a
-day, or after the handler_timeout if that is longer.';
-
+-- Returns so many successes of a queue that ended until a moment, and so many that ended after it: the nearest of each.
 create or replace function rdq._successes_around(queue text, moment timestamptz, earlier integer, later integer)
 returns table (task_id uuid, handler text, runner text, started_at timestamptz, finished_at timestamptz)
 language plpgsql stable
@@ -99,9 +97,7 @@ begin
 end
 $$;
 
-comment on function rdq._successes_around(text, timestamptz, integer, integer) is
-'Returns so many successes of a queue that ended until a moment, and so many that ended after it: the nearest of each.';
-
+-- Returns the handlers of a queue that outlive their attempts, and when those ended.
 create or replace function rdq._stopping_handlers(queue text)
 returns table (task_id uuid, lane_id uuid, handler text, has_key boolean, runner text, ended_at timestamptz)
 language sql stable
@@ -119,5 +115,3 @@ as $$
   ) a on true
   where s.queue = _stopping_handlers.queue collate "C" and s.expires_at > clock_timestamp()
 $$;
-
-comment on function rdq._stopping_handlers(text) is 'Returns the handlers of a queue that outlive their attempts, and when those ended.';

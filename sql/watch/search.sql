@@ -115,6 +115,7 @@ comment on function rdq.retention_summary(text) is
 'Says in words how long successes and dead letters are kept. It covers `queue`, or the queues that you may see, and is
 null if there is none. It explains a search that has found nothing. Errors: RD001, RD007.';
 
+-- Returns the hits of a search that indexes can find.
 create or replace function rdq._look_up(term text, queue text, max_rows integer) returns jsonb
 language plpgsql stable
 set enable_seqscan = off
@@ -190,8 +191,7 @@ begin
 end
 $$;
 
-comment on function rdq._look_up(text, text, integer) is 'Returns the hits of a search that indexes can find.';
-
+-- Reads a page of tasks for rdq.search, at least one. Those that are known have been looked up, and are no hits again.
 create or replace function rdq._scan_tasks(
   term text, queue text, status text, reads_all boolean, max_hits integer, after text, known uuid[],
   out hits jsonb, out tasks_read integer, out payloads_read integer, out payloads_cut integer, out read_until timestamptz, out page text
@@ -305,9 +305,7 @@ begin
 end
 $$;
 
-comment on function rdq._scan_tasks(text, text, text, boolean, integer, text, uuid[]) is
-'Reads a page of tasks for rdq.search, at least one. Those that are known have been looked up, and are no hits again.';
-
+-- Returns the roundest id above lower, up to higher. So a page does not name a task that its caller may not see.
 create or replace function rdq._id_between(higher uuid, lower uuid) returns uuid
 language sql immutable
 as $$
@@ -318,5 +316,3 @@ as $$
   order by n.digits
   limit 1
 $$;
-
-comment on function rdq._id_between(uuid, uuid) is 'Returns the roundest id above lower, up to higher. So a page does not name a task that its caller may not see.';

@@ -55,6 +55,7 @@ comment on view rdq._queue_counts is
 'Counts what takes longer the more of it there is: the waiting tasks, dead letters and sent leases of every queue.
 Each count reads the smallest index that has the queue.';
 
+-- Counts the successes of the last minute in a queue.
 create or replace function rdq._succeeded_per_minute(queue text) returns bigint
 language plpgsql stable
 set enable_seqscan = off
@@ -80,8 +81,7 @@ begin
 end
 $$;
 
-comment on function rdq._succeeded_per_minute(text) is 'Counts the successes of the last minute in a queue.';
-
+-- Counts the retrying tasks and the recent successes of a queue, for rdq.queue_stats.
 create or replace function rdq._activity(
   queue text,
   out retrying bigint,
@@ -106,8 +106,7 @@ begin
 end
 $$;
 
-comment on function rdq._activity(text) is 'Counts the retrying tasks and the recent successes of a queue, for rdq.queue_stats.';
-
+-- Returns what _activity() does, or nulls if the caller may not see the queue.
 create or replace function rdq._visible_activity(
   queue text,
   out retrying bigint,
@@ -124,8 +123,6 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._visible_activity(text) is 'Returns what _activity() does, or nulls if the caller may not see the queue.';
 
 create or replace view rdq.queue_stats with (security_barrier) as
 select
@@ -182,6 +179,7 @@ where (select rdq._queue_patterns('viewer')) is null
 comment on view rdq.endpoints is
 'The handlers that are HTTP callbacks. The header fields that are sent along are not shown.';
 
+-- Returns the calls of rdq.work that are in a handler, if the caller may see one of their queues.
 create or replace function rdq._busy_runners() returns text[]
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -203,8 +201,6 @@ begin
   );
 end
 $$;
-
-comment on function rdq._busy_runners() is 'Returns the calls of rdq.work that are in a handler, if the caller may see one of their queues.';
 
 create or replace view rdq._shown_runner as
 select

@@ -16,18 +16,16 @@ create table if not exists rdq.spread (queue text collate "C" primary key);
 
 comment on table rdq.spread is 'The queues whose tasks are placed by lane.';
 
+-- Tells whether the tasks of a queue are placed by lane.
 create or replace function rdq._is_spread(queue text) returns boolean
 language sql stable
 return exists (select from rdq.spread s where s.queue = _is_spread.queue collate "C");
 
-comment on function rdq._is_spread(text) is 'Tells whether the tasks of a queue are placed by lane.';
-
+-- Returns the routing key of a task.
 create or replace function rdq._key(queue text, lane text, handler text) returns text
 language sql stable
 -- A task without a lane goes by its handler, which is its lane if the queue's lane_by says so.
 return concat(queue, case when rdq._is_spread(queue) then concat('/', coalesce(lane, handler)) end);
-
-comment on function rdq._key(text, text, text) is 'Returns the routing key of a task.';
 
 create or replace function rdq.node_of(queue text, lane text default null, handler text default null) returns text
 language sql stable
@@ -41,6 +39,7 @@ $$;
 comment on function rdq.node_of(text, text, text) is
 'Returns the node, as `host:port`, to which a task with this queue, lane and handler is submitted.';
 
+-- Has Citus call rdq_citus.deliver() on the node of the key, as a part of this transaction.
 create or replace function rdq._send(
   key text,
   form text,
@@ -69,9 +68,7 @@ begin
 end
 $$;
 
-comment on function rdq._send(text, text, text, text[], bytea[], text[], jsonb[], text) is
-'Has Citus call rdq_citus.deliver() on the node of the key, as a part of this transaction.';
-
+-- Returns the routing key of each task of a batch; null if the batch is malformed, so that a node will refuse it.
 create or replace function rdq._keys(queue text, handlers text[], payloads bytea[], content_types text[], options jsonb[], tasks text)
 returns text[]
 language plpgsql stable
@@ -91,9 +88,7 @@ exception when data_exception then
 end
 $$;
 
-comment on function rdq._keys(text, text[], bytea[], text[], jsonb[], text) is
-'Returns the routing key of each task of a batch; null if the batch is malformed, so that a node will refuse it.';
-
+-- Sends a batch to its node, or the parts of a spread one to theirs. Returns the answers in the order of the tasks.
 create or replace function rdq._send_many(
   is_spread boolean,
   form text,
@@ -171,9 +166,6 @@ begin
 end
 $$;
 
-comment on function rdq._send_many(boolean, text, text, text[], bytea[], text[], jsonb[], text) is
-'Sends a batch to its node, or the parts of a spread one to theirs. Returns the answers in the order of the tasks.';
-
 create or replace function rdq.hand_over(
   queue text,
   handler text,
@@ -232,6 +224,7 @@ begin atomic
   select * from rdq.submit_many(queue, tasks::text);
 end;
 
+-- Returns a routing key for each node that may have tasks of a spread queue.
 create or replace function rdq._key_on_each_node(queue text) returns setof text
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
@@ -256,8 +249,7 @@ begin
 end
 $$;
 
-comment on function rdq._key_on_each_node(text) is 'Returns a routing key for each node that may have tasks of a spread queue.';
-
+-- Withdraws a dedupe key on the node of its queue. In a spread queue it asks every node, because the key does not tell the lane.
 create or replace function rdq._send_withdrawal(is_spread boolean, queue text, dedupe_key text, out withdrawn integer, out running integer)
 language plpgsql
 set search_path = pg_catalog, pg_temp
@@ -276,9 +268,6 @@ begin
 end
 $$;
 
-comment on function rdq._send_withdrawal(boolean, text, text) is
-'Withdraws a dedupe key on the node of its queue. In a spread queue it asks every node, because the key does not tell the lane.';
-
 create or replace function rdq.withdraw(queue text, dedupe_key text, out withdrawn integer, out running integer)
 language sql
 set search_path = pg_catalog, pg_temp
@@ -291,6 +280,7 @@ language sql
 set search_path = pg_catalog, pg_temp
 return rdq._send(rdq._key(queue, null, null), 'limit', queue)::integer;
 
+-- Refuses (RD004) a call that only a node can answer.
 create or replace function rdq._refuse_front() returns void
 language plpgsql
 as $$
@@ -300,5 +290,3 @@ begin
     hint = 'Connect to a node. To find that of a queue: select rdq.node_of(''QUEUE'');';
 end
 $$;
-
-comment on function rdq._refuse_front() is 'Refuses (RD004) a call that only a node can answer.';
