@@ -160,6 +160,8 @@ whose queue is paused: the channel `rdq_pause` announces the name of such a queu
 
 Errors: RD001, RD002, RD007, RD009, 55P03.';
 
+-- Returns one row with what a worker needs of the task of a ticket, its size, and whether it may wait. max_attempts is that of
+-- its queue.
 create or replace function rdq._task_ahead(task_id uuid, life integer, give_up_at timestamptz, has_history boolean, max_attempts integer)
 returns table (
   handler text, handler_version text, payload bytea, content_type text, headers jsonb, created_at timestamptz, next_no integer,
@@ -190,9 +192,7 @@ as $$
   ) t on true
 $$;
 
-comment on function rdq._task_ahead(uuid, integer, timestamptz, boolean, integer) is
-'Returns one row with what a worker needs of the task of a ticket, its size, and whether it may wait. max_attempts is that of its queue.';
-
+-- Tells whether the settings of a queue let its tasks wait in a worker.
 create or replace function rdq._queue_lets_wait(settings rdq.queue) returns boolean
 language sql immutable
 -- A task that waits would take the place of one that runs.
@@ -204,9 +204,7 @@ return settings.max_running is null
   -- A task that is given back still has a free release for a shutdown.
   and settings.max_releases >= 2;
 
-comment on function rdq._queue_lets_wait(rdq.queue) is
-'Tells whether the settings of a queue let its tasks wait in a worker.';
-
+-- Tells whether a task without a lane may wait in a worker. attempts_left includes the one that it is claimed for.
 create or replace function rdq._task_may_wait(
   has_deadline boolean, has_key boolean, is_redriven boolean, attempts_left bigint, releases bigint, vanished bigint
 ) returns boolean
@@ -221,6 +219,3 @@ return not has_deadline
   and attempts_left >= 3
   -- It is given back at most once, and never vanishes twice in a row without having started.
   and releases = 0 and vanished = 0;
-
-comment on function rdq._task_may_wait(boolean, boolean, boolean, bigint, bigint, bigint) is
-'Tells whether a task without a lane may wait in a worker. attempts_left includes the one that it is claimed for.';
