@@ -55,12 +55,12 @@ begin
     ),
     c.dead,
     moment - least(d.due_at, laned.due_at), moment - c.oldest_dead_at, c.counted_at, recount,
-    l.in_flight + case
+    l.slots + case
       -- A lane that is full or stopped has no turn.
       when m.paused_at is null and coalesce(
         (select w.due_at from rdq.due w where w.queue = c.queue and w.lane_id is null and w.due_at between m.due_from and soon order by w.due_at limit 1),
         (select t.at from rdq.turn t where t.queue = c.queue and t.at between m.turns_from and soon order by t.at limit 1)
-      ) is not null then least(greatest(c.due, 1), l.in_flight + 1)
+      ) is not null then least(greatest(c.due, 1), l.slots + 1)
       when l.in_flight > 0 then 0
       -- An intake has to settle them.
       when c.sent > 0 then 1
@@ -91,9 +91,16 @@ begin
     limit 1
   ) laned on true
   cross join lateral (
-    select count(*) as in_flight, count(*) filter (where l.expires_at <= moment) as expired
-    from rdq.lease l
-    where l.queue = c.queue and l.expires_at >= m.expires_from and l.expires_at < rdq._sent_from()
+    select
+      coalesce(sum(w.in_flight), 0)::bigint as in_flight, coalesce(sum(w.expired), 0)::bigint as expired,
+      -- What a worker has claimed ahead takes no slot.
+      coalesce(sum(least(w.in_flight, (select r.concurrency from rdq.runner r where r.runner = w.runner and r.concurrency > 0))), 0)::bigint as slots
+    from (
+      select l.runner, count(*) as in_flight, count(*) filter (where l.expires_at <= moment) as expired
+      from rdq.lease l
+      where l.queue = c.queue and l.expires_at >= m.expires_from and l.expires_at < rdq._sent_from()
+      group by l.runner
+    ) w
   ) l;
 end
 $$;
@@ -104,8 +111,8 @@ comment on function rdq.recent_queue_stats() is
 `recount_due` is true if it is time to call `rdq.refresh_queue_stats`.
 
 `demand` is for autoscalers: how many slots of workers the queue can use. It counts the tasks in flight, also those
-whose lease has expired. If a task may start within a minute, it adds the due tasks, but at most one more than are in
-flight, because a limit may hold the others back. It is at least 1 while a deadline has passed, a bulk redrive is
+whose lease has expired, but no more for a worker than its `concurrency`. If a task may start within a minute, it adds the due tasks, but
+at most one more than that count, because a limit may hold the others back. It is at least 1 while a deadline has passed, a bulk redrive is
 running or a probe of recovery is due, since these need `rdq.tick`. Tasks that are back at their broker need one slot together, and their part of
 `in_flight` comes from the last count.';
 
