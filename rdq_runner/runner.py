@@ -542,6 +542,11 @@ class Runner:
     def _gave_back(self, were_overdue: bool) -> None:
         if were_overdue:
             self._ahead.misjudged()
+            say(
+                logging.INFO,
+                "claiming ahead pauses",
+                seconds=self._database.tuning.misjudged_seconds,
+            )
         self._wake_reports()
         self._schedule.freed()
 

@@ -63,7 +63,7 @@ class Metrics:
             "rdq_attempts",
             "Reported attempts: SUCCEEDED, FAILED (with its final class), RELEASED, or STALE"
             " after a lost lease, a cancel or a repeated report. STILL_DEAD is the failure of a"
-            " dead letter that recovery has tried. Releases outside a deploy"
+            " dead letter that recovery has tried. Steady releases outside a deploy"
             " usually mean a missing handler.",
             [*_PAIR, "outcome", "error_class"],
         )

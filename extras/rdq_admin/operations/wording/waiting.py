@@ -80,7 +80,7 @@ _EXPLANATIONS: Final = {
         "It does not wait: it did not come back, so its success is presumed. To send it again:",
         "dlq redrive {task_id}",
     ),
-    "IN_FLIGHT": ("It does not wait: {runner} is running it.",),
+    "IN_FLIGHT": ("It does not wait: {runner} is running it, or is about to.",),
     "SUCCEEDED": ("It does not wait: it has succeeded.",),
     "DEAD": (
         "It is a dead letter ({dead_reason}), and runs only if you redrive it. To see why it died:",
