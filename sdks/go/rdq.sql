@@ -28,7 +28,7 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.18', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.19', 'dev', '-1.') || '.0', '.')::integer[]
   then
     set local rdq.upgrade_tables = '{}';
     set local rdq.upgrade_functions = on;
@@ -1709,11 +1709,10 @@ $$;
 -- Now: a procedure such as rdq.work is one statement of many transactions, so statement_timestamp() may be an hour old there.
 -- Whatever a claim, a report, a submit or a tick decides by the time uses rdq._now() or clock_timestamp().
 
+-- Returns a recent time that does not change during a query, so that an index can search for it.
 create or replace function rdq._now() returns timestamptz
 language sql stable
 return greatest(statement_timestamp(), transaction_timestamp());
-
-comment on function rdq._now() is 'Returns a recent time that does not change during a query, so that an index can search for it.';
 
 -- Mutex: lets only one session in the whole database do a certain thing at a time.
 --
@@ -1721,6 +1720,8 @@ comment on function rdq._now() is 'Returns a recent time that does not change du
 -- Only functions of rdq can do that, whereas any role that can connect can take an advisory lock and keep it. A mutex is
 -- not a row in a table, which a restore or a replica could lose or duplicate.
 
+-- Takes the mutex that a table stands for, until the transaction ends. Returns false if another session, or a vacuum
+-- of the table, has it.
 create or replace function rdq._try_mutex(place regclass) returns boolean
 language plpgsql
 as $$
@@ -1732,10 +1733,8 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._try_mutex(regclass) is
-'Takes the mutex that a table stands for, until the transaction ends. Returns false if another session, or a vacuum
-of the table, has it.';
-
+-- Takes the mutex that a table stands for, until the transaction ends. Waits up to five seconds for another session,
+-- then refuses (RD010).
 create or replace function rdq._await_mutex(place regclass, what text) returns void
 language plpgsql
 set lock_timeout = '5s'
@@ -1747,15 +1746,12 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._await_mutex(regclass, text) is
-'Takes the mutex that a table stands for, until the transaction ends. Waits up to five seconds for another session,
-then refuses (RD010).';
-
 -- Row lock: tells whether a row is locked, without locking it. So it works in a read-only transaction, and no claim skips the row.
 --
 -- A row's xmax names the last transaction that locked it, or a multixact if there were several. SQL cannot see which of the two it
 -- is, so both are tried. If the two counters happen to be close, a free row may seem locked. No guarantee may rest on the answer.
 
+-- Tells whether a row of a table, with this xmax, is locked by an open transaction that began to write before the caller's.
 create or replace function rdq._is_locked_by_earlier(locker xid, relation regclass) returns boolean
 language plpgsql strict
 as $$
@@ -1777,9 +1773,7 @@ begin
 end
 $$;
 
-comment on function rdq._is_locked_by_earlier(xid, regclass) is
-'Tells whether a row of a table, with this xmax, is locked by an open transaction that began to write before the caller''s.';
-
+-- Tells whether a transaction has a lower number than the caller's, and has not ended.
 create or replace function rdq._is_open_and_earlier(number xid) returns boolean
 language plpgsql
 as $$
@@ -1794,13 +1788,12 @@ begin
 end
 $$;
 
-comment on function rdq._is_open_and_earlier(xid) is 'Tells whether a transaction has a lower number than the caller''s, and has not ended.';
-
 -- Storable: limits the size of the texts that a handler or a server returns, so that every failure can be recorded.
 --
 -- A text that is too long is cut between two characters, and says so. The limits are in the section "Limits" of
 -- docs/reference/tasks.md.
 
+-- Shortens a text to max_bytes bytes, which include a notice at the end.
 create or replace function rdq._cut(content text, max_bytes integer) returns text
 language plpgsql immutable
 as $$
@@ -1818,41 +1811,34 @@ begin
 end
 $$;
 
-comment on function rdq._cut(text, integer) is 'Shortens a text to max_bytes bytes, which include a notice at the end.';
-
+-- Returns a text of at most max_bytes bytes. A longer one is cut between two characters, and says so.
 create or replace function rdq._clip(content text, max_bytes integer) returns text
 language sql immutable
 -- Inlined, because a call would take longer than the check of a short text.
 return case when octet_length(content) > max_bytes then rdq._cut(content, max_bytes) else content end;
 
-comment on function rdq._clip(text, integer) is
-'Returns a text of at most max_bytes bytes. A longer one is cut between two characters, and says so.';
-
+-- Returns the type of an error, cut at 255 bytes.
 create or replace function rdq._clip_type(error_type text) returns text
 language sql immutable
 return rdq._clip(error_type, 255);
 
-comment on function rdq._clip_type(text) is 'Returns the type of an error, cut at 255 bytes.';
-
+-- Returns the message of an error, or somebody's reason, cut at 4 KiB.
 create or replace function rdq._clip_message(message text) returns text
 language sql immutable
 return rdq._clip(message, 4096);
 
-comment on function rdq._clip_message(text) is 'Returns the message of an error, or somebody''s reason, cut at 4 KiB.';
-
+-- Returns the stack of an error, cut at 64 KiB.
 create or replace function rdq._clip_stack(stack text) returns text
 language sql immutable
 return rdq._clip(stack, 65536);
 
-comment on function rdq._clip_stack(text) is 'Returns the stack of an error, cut at 64 KiB.';
-
+-- Tells whether a detail has a value inside more than 64 arrays or objects.
 create or replace function rdq._is_too_deep(detail jsonb) returns boolean
 language sql immutable
 -- Programs that read JSON recurse, and many give up after some hundred levels. This looks no deeper than the limit.
 return jsonb_path_exists(detail, 'strict $.**{65}');
 
-comment on function rdq._is_too_deep(jsonb) is 'Tells whether a detail has a value inside more than 64 arrays or objects.';
-
+-- Does the work of _clip_detail() for a detail that may be too long or too deep.
 create or replace function rdq._cut_detail(detail jsonb) returns jsonb
 language plpgsql stable strict
 as $$
@@ -1866,18 +1852,16 @@ begin
 end
 $$;
 
-comment on function rdq._cut_detail(jsonb) is 'Does the work of _clip_detail() for a detail that may be too long or too deep.';
-
+-- Returns the detail of a failure. If it is longer than 16 KiB or nested more than 64 deep, only the beginning of its
+-- text is kept, and the name of its cause.
 create or replace function rdq._clip_detail(detail jsonb) returns jsonb
 language sql stable
 -- The text is at most six times as long as the stored value, because a control character takes six bytes. So most
 -- details need not be converted into text.
 return case when pg_column_size(detail) <= 2700 and not rdq._is_too_deep(detail) then detail else rdq._cut_detail(detail) end;
 
-comment on function rdq._clip_detail(jsonb) is
-'Returns the detail of a failure. If it is longer than 16 KiB or nested more than 64 deep, only the beginning of its
-text is kept, and the name of its cause.';
-
+-- Returns the detail to store for a failure that names its cause. There the name lives as long as the attempt, and everything
+-- that shows or exports attempts has it. An empty name is none.
 create or replace function rdq._with_cause(detail jsonb, cause text) returns jsonb
 language plpgsql stable
 as $$
@@ -1893,10 +1877,8 @@ begin
 end
 $$;
 
-comment on function rdq._with_cause(jsonb, text) is
-'Returns the detail to store for a failure that names its cause. There the name lives as long as the attempt, and everything
-that shows or exports attempts has it. An empty name is none.';
-
+-- Shortens the texts of a very large failure before it is processed. Otherwise a failure of 64 MB would need a
+-- gigabyte of memory, because later steps copy it several times.
 create or replace function rdq._clip_failure(failure jsonb) returns jsonb
 language plpgsql stable strict
 as $$
@@ -1925,21 +1907,16 @@ begin
 end
 $$;
 
-comment on function rdq._clip_failure(jsonb) is
-'Shortens the texts of a very large failure before it is processed. Otherwise a failure of 64 MB would need a
-gigabyte of memory, because later steps copy it several times.';
-
 -- Words: numbers, lengths of time and foreign texts as they stand in a sentence for people.
 
+-- Returns a number with its noun. Above most it says "more than", because nothing beyond that was counted.
 create or replace function rdq._with_noun(count bigint, one text, many text, most bigint default 1000) returns text
 language sql immutable
 as $$
   select case when count > most then 'more than ' || most else count::text end || ' ' || case count when 1 then one else many end
 $$;
 
-comment on function rdq._with_noun(bigint, text, text, bigint) is
-'Returns a number with its noun. Above most it says "more than", because nothing beyond that was counted.';
-
+-- Returns a length of time in words, in its largest unit: 90 seconds, 7 minutes.
 create or replace function rdq._in_words(span interval) returns text
 language sql immutable strict
 as $$
@@ -1952,29 +1929,22 @@ as $$
   from (select greatest(floor(extract(epoch from span)), 0)::bigint as seconds) s
 $$;
 
-comment on function rdq._in_words(interval) is
-'Returns a length of time in words, in its largest unit: 90 seconds, 7 minutes.';
-
+-- Puts a text on one line of at most 200 characters, so that it fits into a sentence.
 create or replace function rdq._one_line(text text) returns text
 language sql immutable strict
 as $$
   select left(regexp_replace(text, '[[:cntrl:][:space:]]+', ' ', 'g'), 200)
 $$;
 
-comment on function rdq._one_line(text) is
-'Puts a text on one line of at most 200 characters, so that it fits into a sentence.';
-
+-- Chooses the singular or the plural of each "{is|are}" in a text.
 create or replace function rdq._inflected(words text, count bigint) returns text
 language sql immutable
 return regexp_replace(words collate "C", '[{]([^|]*)[|]([^}]*)[}]', case count when 1 then E'\\1' else E'\\2' end, 'g');
 
-comment on function rdq._inflected(text, bigint) is 'Chooses the singular or the plural of each "{is|are}" in a text.';
-
+-- Returns a time as sentences have it.
 create or replace function rdq._utc_minute(moment timestamptz) returns text
 language sql stable
 return to_char(moment at time zone 'UTC', 'YYYY-MM-DD HH24:MI "UTC"');
-
-comment on function rdq._utc_minute(timestamptz) is 'Returns a time as sentences have it.';
 
 -- Commit on Citus: a submit or a completion commits together with the application's distributed writes, or is refused.
 --
@@ -1988,19 +1958,18 @@ comment on function rdq._utc_minute(timestamptz) is 'Returns a time as sentences
 --
 -- The pragmas are for plpgsql_check, which runs without Citus and so does not find its tables.
 
+-- Tells whether the server has loaded the library of Citus.
 create or replace function rdq._citus_is_loaded() returns boolean
 language sql immutable
 -- Only a restart loads Citus. So the planner folds this, and without Citus no trace of this file is left in a plan.
 return pg_catalog.current_setting('citus.version', true) is not null;
 
-comment on function rdq._citus_is_loaded() is 'Tells whether the server has loaded the library of Citus.';
-
+-- Tells whether this session does a part of the transaction of another node.
 create or replace function rdq._called_by_citus() returns boolean
 language sql stable
 return rdq._citus_is_loaded() and pg_catalog.starts_with(pg_catalog.current_setting('application_name'), 'citus_internal');
 
-comment on function rdq._called_by_citus() is 'Tells whether this session does a part of the transaction of another node.';
-
+-- Sets whether Citus repeats the DDL and grants of this transaction on the other nodes. Returns the setting before.
 create or replace function rdq._propagate_ddl(setting text) returns text
 language plpgsql
 as $$
@@ -2014,9 +1983,7 @@ begin
 end
 $$;
 
-comment on function rdq._propagate_ddl(text) is
-'Sets whether Citus repeats the DDL and grants of this transaction on the other nodes. Returns the setting before.';
-
+-- Tells whether two-phase commit can be forced. It needs the extension citus.
 create or replace function rdq._has_anchor() returns boolean
 language plpgsql stable
 as $$
@@ -2026,14 +1993,12 @@ begin
 end
 $$;
 
-comment on function rdq._has_anchor() is 'Tells whether two-phase commit can be forced. It needs the extension citus.';
-
+-- Returns the command that creates a missing anchor.
 create or replace function rdq._anchor_advice() returns text
 language sql immutable
 return 'rdq-runner migrate --reload  # on the coordinator; if rdq runs on the workers: rdq-runner cluster install';
 
-comment on function rdq._anchor_advice() is 'Returns the command that creates a missing anchor.';
-
+-- Makes Citus commit this transaction in two phases. Refuses (RD004) if it cannot, and a call that bypasses the front.
 create or replace function rdq._force_two_phase_commit() returns boolean
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
@@ -2060,17 +2025,13 @@ begin
 end
 $$;
 
-comment on function rdq._force_two_phase_commit() is
-'Makes Citus commit this transaction in two phases. Refuses (RD004) if it cannot, and a call that bypasses the front.';
-
+-- Returns true once it is certain that the transaction commits on all nodes or on none.
 create or replace function rdq._commit_together() returns boolean
 language sql volatile
 -- Inlined, and then the constant true on a plain PostgreSQL.
 return not rdq._citus_is_loaded() or rdq._force_two_phase_commit();
 
-comment on function rdq._commit_together() is
-'Returns true once it is certain that the transaction commits on all nodes or on none.';
-
+-- On a coordinator: creates the anchor if there are workers, and closes the copies that Citus has made of 0.2.0.
 create or replace function rdq._set_up_citus() returns void
 language plpgsql
 as $$
@@ -2107,9 +2068,7 @@ begin
 end
 $$;
 
-comment on function rdq._set_up_citus() is
-'On a coordinator: creates the anchor if there are workers, and closes the copies that Citus has made of 0.2.0.';
-
+-- Finds a Citus cluster in which rdq cannot force two-phase commit.
 create or replace function rdq._doctor_citus()
 returns table (severity text, subject text, finding text, advice text)
 language plpgsql stable
@@ -2127,8 +2086,6 @@ begin
 end
 $$;
 
-comment on function rdq._doctor_citus() is 'Finds a Citus cluster in which rdq cannot force two-phase commit.';
-
 -- Revision: the number that orders schemas. It rises with every change of sql/ or migrations/ that reaches main.
 --
 -- People install from a checkout, so every state of main counts as released. The revision is the last number of
@@ -2137,7 +2094,7 @@ comment on function rdq._doctor_citus() is 'Finds a Citus cluster in which rdq c
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.18';
+return '0.2.19';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
@@ -2190,6 +2147,7 @@ return encode(
 comment on function rdq.uuid_v7() is
 'Returns a new UUID of version 7 (RFC 9562, section 5.7). It sorts by time with a precision of one millisecond.';
 
+-- Refuses (RD010) a call that has waited for a lock until its lock_timeout.
 create or replace function rdq._refuse_busy(what text) returns void
 language plpgsql
 as $$
@@ -2201,9 +2159,7 @@ begin
 end
 $$;
 
-comment on function rdq._refuse_busy(text) is
-'Refuses (RD010) a call that has waited for a lock until its lock_timeout.';
-
+-- Refuses (RD007) a session whose role, set by SET ROLE, it may no longer use.
 create or replace function rdq._refuse_lost_role() returns name
 language plpgsql stable
 as $$
@@ -2215,9 +2171,7 @@ begin
 end
 $$;
 
-comment on function rdq._refuse_lost_role() is
-'Refuses (RD007) a session whose role, set by SET ROLE, it may no longer use.';
-
+-- Returns the role whose rights count: the one set by SET ROLE, otherwise the session user.
 create or replace function rdq._caller() returns name
 language sql stable
 -- Connection poolers and REST gateways use SET ROLE. Only the setting shows it, because in a security definer function
@@ -2230,25 +2184,19 @@ return case
   else rdq._refuse_lost_role()
 end;
 
-comment on function rdq._caller() is
-'Returns the role whose rights count: the one set by SET ROLE, otherwise the session user.';
-
+-- Returns who acts, for the audit: the setting rdq.actor (at most 240 bytes of it), otherwise the session user.
 create or replace function rdq._actor() returns text
 language sql stable
 return rdq._clip(coalesce(nullif(pg_catalog.current_setting('rdq.actor', true), ''), session_user::text), 240);
 
-comment on function rdq._actor() is
-'Returns who acts, for the audit: the setting rdq.actor (at most 240 bytes of it), otherwise the session user.';
-
+-- Converts a glob into a LIKE pattern. In a glob, * stands for any text and ? for one character.
 create or replace function rdq._like(glob text) returns text
 language sql immutable strict parallel safe
 return translate(
   replace(replace(replace(glob collate "C", E'\\', E'\\\\'), '%', E'\\%'), '_', E'\\_'), '*?', '%_'
 );
 
-comment on function rdq._like(text) is
-'Converts a glob into a LIKE pattern. In a glob, * stands for any text and ? for one character.';
-
+-- Returns the queues in which the caller has a capability, as LIKE patterns; null for the owner, who may act in all.
 create or replace function rdq._queue_patterns(capability text) returns text[]
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -2263,9 +2211,7 @@ begin
 end
 $$;
 
-comment on function rdq._queue_patterns(text) is
-'Returns the queues in which the caller has a capability, as LIKE patterns; null for the owner, who may act in all.';
-
+-- Returns the queues in which a role was granted a capability, as LIKE patterns.
 create or replace function rdq._granted(role_name name, capability text) returns setof text
 language sql stable
 as $$
@@ -2277,22 +2223,17 @@ as $$
     and pg_has_role(role_name, a.role::oid, 'usage')
 $$;
 
-comment on function rdq._granted(name, text) is 'Returns the queues in which a role was granted a capability, as LIKE patterns.';
-
+-- Tells whether the caller has the owner's rights. This is cheaper than _queue_patterns().
 create or replace function rdq._is_owner() returns boolean
 language sql stable
 return pg_has_role(rdq._caller(), current_user, 'usage');
 
-comment on function rdq._is_owner() is
-'Tells whether the caller has the owner''s rights. This is cheaper than _queue_patterns().';
-
+-- Tells whether a queue matches the patterns that _queue_patterns() returned.
 create or replace function rdq._permitted(queue text, patterns text[]) returns boolean
 language sql immutable parallel safe
 return patterns is null or queue collate "C" like any (patterns);
 
-comment on function rdq._permitted(text, text[]) is
-'Tells whether a queue matches the patterns that _queue_patterns() returned.';
-
+-- Refuses (RD007) a caller that does not have the capability in the queue.
 create or replace function rdq._require(capability text, queue text) returns void
 language plpgsql stable
 as $$
@@ -2314,9 +2255,8 @@ begin
 end
 $$;
 
-comment on function rdq._require(text, text) is
-'Refuses (RD007) a caller that does not have the capability in the queue.';
-
+-- Refuses (RD007) a caller that has the capability in no queue. It is for calls that name no queue. The privilege to execute
+-- them proves nothing, because default privileges may give it to any role.
 create or replace function rdq._require_anywhere(capability text) returns void
 language plpgsql stable
 as $$
@@ -2329,20 +2269,15 @@ begin
 end
 $$;
 
-comment on function rdq._require_anywhere(text) is
-'Refuses (RD007) a caller that has the capability in no queue. It is for calls that name no queue. The privilege to execute
-them proves nothing, because default privileges may give it to any role.';
-
+-- Sends a notification, unless the server's notification queue is half full. Any role that can connect can fill that
+-- queue, and every transaction that notifies fails once it is full. Without notifications, runners find their work
+-- by polling. Nor is one sent for another node of Citus, because a transaction that has notified cannot be prepared.
 create or replace function rdq._notify(channel text, payload text) returns void
 language sql volatile
 -- It is one expression, so that it is inlined.
 return case when pg_notification_queue_usage() < 0.5 and not rdq._called_by_citus() then pg_notify(channel, payload) end;
 
-comment on function rdq._notify(text, text) is
-'Sends a notification, unless the server''s notification queue is half full. Any role that can connect can fill that
-queue, and every transaction that notifies fails once it is full. Without notifications, runners find their work
-by polling. Nor is one sent for another node of Citus, because a transaction that has notified cannot be prepared.';
-
+-- Refuses (RD002) a number of rows or tasks that one call does not accept.
 create or replace function rdq._check_count(argument text, count integer) returns void
 language plpgsql immutable
 as $$
@@ -2355,16 +2290,12 @@ begin
 end
 $$;
 
-comment on function rdq._check_count(text, integer) is
-'Refuses (RD002) a number of rows or tasks that one call does not accept.';
-
+-- Tells whether one call accepts this number of rows or tasks; null for null.
 create or replace function rdq._is_count(count integer) returns boolean
 language sql immutable
 return count between 1 and 10000;
 
-comment on function rdq._is_count(integer) is
-'Tells whether one call accepts this number of rows or tasks; null for null.';
-
+-- Refuses (RD002) a value that is none of the choices.
 create or replace function rdq._check_choice(argument text, value text, choices text[]) returns void
 language plpgsql immutable
 as $$
@@ -2377,8 +2308,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_choice(text, text, text[]) is 'Refuses (RD002) a value that is none of the choices.';
-
+-- Refuses (RD002) an invalid name of a queue or handler.
 create or replace function rdq._check_name(argument text, name text) returns void
 language plpgsql immutable
 as $$
@@ -2391,22 +2321,20 @@ begin
 end
 $$;
 
-comment on function rdq._check_name(text, text) is 'Refuses (RD002) an invalid name of a queue or handler.';
-
+-- Tells whether a text is a valid name of a queue or handler; null for null.
 create or replace function rdq._is_name(name text) returns boolean
 language sql immutable parallel safe
 -- Checks the length first, so that the pattern is not applied to megabytes.
 return octet_length(name) <= 240 and name collate "C" ~ '^[a-z0-9][a-z0-9._-]*$';
 
-comment on function rdq._is_name(text) is 'Tells whether a text is a valid name of a queue or handler; null for null.';
-
 -- Typed: reads the JSON options, durations, times, ids and fingerprints that people type or paste.
 --
 -- A value is read as it is meant, or refused with its name and the cause. PostgreSQL's own casts guess instead: '1,5 hours'
 -- is 29 hours, '6M' is six minutes, and false is a text. Commands need to read before they have a connection, so
--- rdq_runner/operations/parsing/times.py has the same rules for durations, and tests/runner/operations/test_durations.py
+-- extras/rdq_admin/operations/parsing/times.py has the same rules for durations, and tests/admin/operations/test_durations.py
 -- holds both to one table.
 
+-- Returns an object in which _typed() has read each member but the nulls. Refuses (RD002) a key that kinds does not name.
 create or replace function rdq._read_object(name text, given jsonb, kinds jsonb) returns jsonb
 language plpgsql stable
 as $$
@@ -2420,9 +2348,7 @@ begin
 end
 $$;
 
-comment on function rdq._read_object(text, jsonb, jsonb) is
-'Returns an object in which _typed() has read each member but the nulls. Refuses (RD002) a key that kinds does not name.';
-
+-- Refuses (RD002) anything but an object with known keys.
 create or replace function rdq._check_keys(name text, given jsonb, known text[]) returns void
 language plpgsql immutable
 as $$
@@ -2437,8 +2363,9 @@ begin
 end
 $$;
 
-comment on function rdq._check_keys(text, jsonb, text[]) is 'Refuses (RD002) anything but an object with known keys.';
-
+-- Returns a JSON value in a form that a cast cannot misread; a duration in seconds. Refuses (RD002) a value of another kind.
+-- A kind is a type of JSON, a choice of words with bars between them, or one of those in the body. A key is a text, or
+-- several values that together make one. A time needs its offset from UTC; a "date or time" may be in the session's zone.
 create or replace function rdq._typed(name text, kind text, value jsonb) returns jsonb
 language plpgsql stable strict
 set extra_float_digits = 1
@@ -2487,11 +2414,7 @@ exception when data_exception then
 end
 $$;
 
-comment on function rdq._typed(text, text, jsonb) is
-'Returns a JSON value in a form that a cast cannot misread; a duration in seconds. Refuses (RD002) a value of another kind.
-A kind is a type of JSON, a choice of words with bars between them, or one of those in the body. A key is a text, or
-several values that together make one. A time needs its offset from UTC; a "date or time" may be in the session''s zone.';
-
+-- Reads a time from JSON: ISO 8601, with its offset from UTC. Refuses (RD002) anything else; null for null.
 create or replace function rdq._zoned_time(argument text, value text) returns timestamptz
 language plpgsql stable strict
 as $$
@@ -2510,9 +2433,8 @@ exception when data_exception then
 end
 $$;
 
-comment on function rdq._zoned_time(text, text) is
-'Reads a time from JSON: ISO 8601, with its offset from UTC. Refuses (RD002) anything else; null for null.';
-
+-- Reads a duration: 90, 90s, 1h30m, 1.5 hours, 01:30:00 or PT90M. Raises invalid_datetime_format with the cause as its
+-- message.
 create or replace function rdq._duration(typed text) returns interval
 language plpgsql immutable strict
 as $$
@@ -2558,44 +2480,35 @@ begin
 end
 $$;
 
-comment on function rdq._duration(text) is
-'Reads a duration: 90, 90s, 1h30m, 1.5 hours, 01:30:00 or PT90M. Raises invalid_datetime_format with the cause as its
-message.';
-
+-- Returns the digits of an id or a fingerprint in lower case, without the spaces, hyphens, braces, quotes and ellipses that
+-- come with a paste; null if there is anything else.
 create or replace function rdq._pasted(typed text) returns text
 language sql immutable
 return substring(
   regexp_replace(lower(left(typed, 100) collate "C"), E'urn:uuid:|[.]{3}|[-{}"''`\\s\\u00a0\\u200b\\u2018-\\u201e\\u2026]', '', 'g') from '^[0-9a-f]{1,32}$'
 );
 
-comment on function rdq._pasted(text) is
-'Returns the digits of an id or a fingerprint in lower case, without the spaces, hyphens, braces, quotes and ellipses that
-come with a paste; null if there is anything else.';
-
+-- Returns a fingerprint as it is stored, and any other text unchanged.
 create or replace function rdq._pasted_fingerprint(typed text) returns text
 language sql immutable
 return coalesce(rdq._pasted(typed), typed);
 
-comment on function rdq._pasted_fingerprint(text) is 'Returns a fingerprint as it is stored, and any other text unchanged.';
-
+-- Does the work of _pasted_fingerprint() for each element.
 create or replace function rdq._pasted_fingerprints(typed text[]) returns text[]
 language sql immutable strict
 return array(select rdq._pasted_fingerprint(t.typed) from unnest(typed) t (typed));
-
-comment on function rdq._pasted_fingerprints(text[]) is 'Does the work of _pasted_fingerprint() for each element.';
 
 -- Copied: reads a text that somebody may have copied from one of rdq's chat messages.
 --
 -- So that nobody's text can mention or link anything, _quoted_for_chat() in engine/event.sql puts a zero-width space after an @, a
 -- dot or a colon, and replaces <, > and & by similar characters. The result looks like the original, and is not equal to it.
 
+-- Tells whether a text has a zero-width space where a chat message gets one. Unlike the similar characters, nobody types that.
 create or replace function rdq._has_chat_space(typed text) returns boolean
 language sql immutable parallel safe
 return typed collate "C" ~ E'[@.:]\\u200b';
 
-comment on function rdq._has_chat_space(text) is
-'Tells whether a text has a zero-width space where a chat message gets one. Unlike the similar characters, nobody types that.';
-
+-- Undoes what _quoted_for_chat() did to a text. It cannot bring back the path of a URL, a backtick or white space.
 create or replace function rdq._from_chat(typed text) returns text
 language plpgsql immutable strict parallel safe
 as $$
@@ -2608,22 +2521,19 @@ begin
 end
 $$;
 
-comment on function rdq._from_chat(text) is
-'Undoes what _quoted_for_chat() did to a text. It cannot bring back the path of a URL, a backtick or white space.';
-
+-- Tells whether a text contains what a chat message has changed into the typed one.
 create or replace function rdq._has_copied(content text, typed text) returns boolean
 language sql immutable parallel safe
 -- Inlined. For a text that is no copy, the planner finds that it is false, and no row is searched.
 return rdq._from_chat(typed) <> typed collate "C" and strpos(content collate "C", rdq._from_chat(typed)) > 0;
 
-comment on function rdq._has_copied(text, text) is 'Tells whether a text contains what a chat message has changed into the typed one.';
-
+-- Returns the original of a term that surely comes from a chat message, and any other unchanged.
 create or replace function rdq._pasted_term(typed text) returns text
 language sql immutable parallel safe
 return case when rdq._has_chat_space(typed) then rdq._from_chat(typed) else typed end;
 
-comment on function rdq._pasted_term(text) is 'Returns the original of a term that surely comes from a chat message, and any other unchanged.';
-
+-- Raises a notice about an argument that may come from a chat message, but may as well be meant as it is. It does not repeat
+-- the text.
 create or replace function rdq._warn_if_copied(argument text, typed text) returns void
 language plpgsql stable
 as $$
@@ -2635,9 +2545,6 @@ begin
 end
 $$;
 
-comment on function rdq._warn_if_copied(text, text) is
-'Raises a notice about an argument that may come from a chat message, but may as well be meant as it is. It does not repeat the text.';
-
 -- Paths: how the setting redact and the filter "where" name a part of a payload.
 --
 --   $                     the payload
@@ -2646,6 +2553,7 @@ comment on function rdq._warn_if_copied(text, text) is
 --
 -- There is no [0]. Which item comes first is chance, so a path by position would hide or select only some of what was meant.
 
+-- Returns the keys of a path such as $.items[*]."card number", with null for a wildcard; null if it is not valid.
 create or replace function rdq._path_steps(path text) returns jsonb
 language sql immutable strict
 return (
@@ -2657,16 +2565,12 @@ return (
   having path collate "C" = concat('$', string_agg(s.part[1], '' order by s.place))
 );
 
-comment on function rdq._path_steps(text) is
-'Returns the keys of a path such as $.items[*]."card number", with null for a wildcard; null if it is not valid.';
-
+-- Tells whether a value is valid for the setting redact.
 create or replace function rdq._are_paths(value jsonb) returns boolean
 language sql immutable
 return case when jsonb_typeof(value) = 'array' then jsonb_array_length(value) <= 100 and not exists (
   select from jsonb_array_elements_text(value) p (path) where octet_length(p.path) > 240 or rdq._path_steps(p.path) is null
 ) end;
-
-comment on function rdq._are_paths(jsonb) is 'Tells whether a value is valid for the setting redact.';
 
 -- Audit: who changed what, when and why.
 --
@@ -2734,6 +2638,7 @@ comment on function rdq.audit_verb(text) is
 'Returns the verb of a row of the audit, whichever call has written it: `redrive`, `cancel`, `archive`, `restore`, `purge` or
 `erase`. It is null for every other `action`, such as the pause of a run. Both the start of a run and its batches have a verb.';
 
+-- Writes a row of the audit. Everything that is audited goes through this function. Keeps at most 4 KiB of a reason.
 create or replace function rdq._audit(
   action text,
   queue text default null,
@@ -2761,9 +2666,7 @@ begin
 end
 $$;
 
-comment on function rdq._audit(text, text, uuid, uuid, jsonb, bigint, text, jsonb, jsonb) is
-'Writes a row of the audit. Everything that is audited goes through this function. Keeps at most 4 KiB of a reason.';
-
+-- Refuses (RD007) every update of the audit, also by the owner, but that of an erasure which it records.
 create or replace function rdq._refuse_audit_change() returns trigger
 language plpgsql
 as $$
@@ -2781,8 +2684,8 @@ begin
 end
 $$;
 
-comment on function rdq._refuse_audit_change() is 'Refuses (RD007) every update of the audit, also by the owner, but that of an erasure which it records.';
-
+-- Refuses (RD007) to delete rows of the audit, unless the same transaction has written a row that records exactly
+-- this.
 create or replace function rdq._check_audit_purge() returns trigger
 language plpgsql
 as $$
@@ -2804,10 +2707,6 @@ begin
   return null;
 end
 $$;
-
-comment on function rdq._check_audit_purge() is
-'Refuses (RD007) to delete rows of the audit, unless the same transaction has written a row that records exactly
-this.';
 
 -- Only where they are missing or disabled: creating a trigger blocks every writer of the audit until the upgrade ends.
 do $$
@@ -2969,6 +2868,7 @@ waits for no other request, and works in a read-only transaction and on a standb
 Errors: RD007; and 28000, in the same words if the token is unknown, wrong, revoked or expired, if the user of the session may
 not set its role, or if that role has gained the rights of the schema''s owner since the token was created.';
 
+-- Returns the name of a token's role, or null if this session may not use the token now.
 create or replace function rdq._role_of_token(token rdq.token) returns text
 language plpgsql
 as $$
@@ -2987,21 +2887,17 @@ begin
 end
 $$;
 
-comment on function rdq._role_of_token(rdq.token) is
-'Returns the name of a token''s role, or null if this session may not use the token now.';
-
+-- Tells whether a role is the owner, a member of it, or a superuser.
 create or replace function rdq._reaches_owner(role regrole) returns boolean
 language sql stable
 return pg_has_role(role::oid, current_user, 'member');
 
-comment on function rdq._reaches_owner(regrole) is 'Tells whether a role is the owner, a member of it, or a superuser.';
-
+-- Tells whether it is time to write the last use of a token again.
 create or replace function rdq._is_old_use(last_used_at timestamptz) returns boolean
 language sql stable
 return last_used_at is null or last_used_at < statement_timestamp() - interval '1 minute';
 
-comment on function rdq._is_old_use(timestamptz) is 'Tells whether it is time to write the last use of a token again.';
-
+-- Writes the last use of a token, unless that would wait or fail.
 create or replace function rdq._note_use(token_id text) returns void
 language plpgsql
 set lock_timeout = '1ms'
@@ -3020,15 +2916,13 @@ exception when lock_not_available or serialization_failure then
 end
 $$;
 
-comment on function rdq._note_use(text) is 'Writes the last use of a token, unless that would wait or fail.';
-
+-- Returns what the audit keeps of a token: neither secret nor hash.
 create or replace function rdq._audited_token(token rdq.token) returns jsonb
 language sql stable
 return to_jsonb(token) - '{secret_hash,role_name,as_owner}'::text[]
   || jsonb_build_object('last_used_at', (select u.last_used_at from rdq.token_use u where u.id = token.id));
 
-comment on function rdq._audited_token(rdq.token) is 'Returns what the audit keeps of a token: neither secret nor hash.';
-
+-- Deletes the tokens of roles that have been dropped, and the last uses of tokens that are gone. Skips what is locked.
 create or replace function rdq._forget_lost_tokens() returns void
 language plpgsql
 as $$
@@ -3047,9 +2941,6 @@ begin
   );
 end
 $$;
-
-comment on function rdq._forget_lost_tokens() is
-'Deletes the tokens of roles that have been dropped, and the last uses of tokens that are gone. Skips what is locked.';
 
 -- What rdq-server asks with its own login, besides tokens: whether a session of the console has ended, and whether a
 -- request has been seen before. No answer says more than yes or no.
@@ -3170,36 +3061,81 @@ begin
 end
 $$;
 
+-- Templates: a stack with a mark where the message of its failure stood. Stacks that differ only in their messages have the same one.
+
+-- Returns the character that stands for the message in a template.
+create or replace function rdq._message_mark() returns text
+language sql immutable parallel safe
+-- A dump has it as it is, so it must not be Ctrl-Z, which ends a file on Windows.
+return E'\x10';
+
+-- Returns the _template() between a space and a line break. That is enough to compare templates, and counts no characters,
+-- which is slow.
+create or replace function rdq._padded_template(stack text, message text) returns text
+language plpgsql immutable strict parallel safe
+as $$
+declare
+  mark constant text := rdq._message_mark();
+  padded constant text collate "C" := ' ' || stack || E'\n';
+  marked text collate "C";
+begin
+  if octet_length(stack) <= 100 or message = '' or strpos(padded, mark) > 0 then
+    return null;
+  end if;
+  -- Only a message between white space is taken out. So no word is cut in two, which an erasure could take for a term.
+  marked := replace(padded, ' ' || message || E'\n', ' ' || mark || E'\n');
+  marked := replace(replace(marked, ' ' || message || E'\r', ' ' || mark || E'\r'), ' ' || message || ' ', ' ' || mark || ' ');
+  return nullif(marked, padded);
+end
+$$;
+
+-- Returns a long stack with a mark in place of its message, or null if it is to be stored whole.
+create or replace function rdq._template(stack text, message text) returns text
+language sql immutable parallel safe
+return left(substr(rdq._padded_template(stack, message), 2), -1);
+
+-- Returns the stack that _template() was given.
+create or replace function rdq._filled(template text, message text) returns text
+language sql immutable parallel safe
+return replace(template collate "C", rdq._message_mark(), message);
+
 -- Failure: what a worker may report, or a producer submit, as the failure of an attempt.
 --
--- In a batch, a failure that repeats may be sent as a number: the position of the first, counted from 1. The front of a
--- Citus cluster has this file too, because it splits batches.
+-- In a batch, a failure that repeats may be sent as a number: the position of the first, counted from 1. named_stack.sql has
+-- a second short form. The front of a Citus cluster has both files too, because it splits batches.
 
+-- Returns for each element its own position, or that of the failure which it repeats, or null if it is no failure. Refuses
+-- (RD002) an invalid one.
 create or replace function rdq._failure_numbers(failures jsonb[], are_submitted boolean) returns integer[]
 language plpgsql
 as $$
 begin
   return array(
     select case
-      when jsonb_typeof(f.failure) = 'number' and f.failure::numeric between 1 and f.place - 1
-        and min_scale(f.failure::numeric) = 0 and jsonb_typeof(failures[f.failure::integer]) = 'object' then f.failure::integer
+      when rdq._is_earlier(f.failure, f.place) and jsonb_typeof(failures[f.failure::integer]) = 'object' then f.failure::integer
       when jsonb_typeof(f.failure) = 'object' and rdq._is_class(f.failure ->> 'class')
         -- Often one exception has failed a producer's whole batch. Details can be equal that read differently, as 1 and 1.0.
         then case when are_submitted and not f.failure ? 'detail' and f.failure = failures[1] then 1 else f.place end
       -- Called only for what is wrong. Calling it for each failure would take a tenth of the time of the report.
-      when f.failure <> 'null' then (select 0 from rdq._check_failure(
-        case when are_submitted then format('tasks[%s]: error', f.place - 1) else format('failures[%s]', f.place) end, f.failure
-      ))
+      when f.failure <> 'null' then (select 0 from rdq._check_failure(rdq._failure_name(f.place, are_submitted), f.failure))
     end
     from unnest(failures) with ordinality as f (failure, place)
   );
 end
 $$;
 
-comment on function rdq._failure_numbers(jsonb[], boolean) is
-'Returns for each element its own position, or that of the failure which it repeats, or null if it is no failure. Refuses
-(RD002) an invalid one.';
+-- Tells whether a value is the position of an element before this place.
+create or replace function rdq._is_earlier(number jsonb, place bigint) returns boolean
+language sql immutable
+return case when jsonb_typeof(number) = 'number' then number::numeric between 1 and place - 1 and min_scale(number::numeric) = 0 else false end;
 
+-- Returns what an error calls the failure at a place of a batch.
+create or replace function rdq._failure_name(place bigint, are_submitted boolean) returns text
+language sql stable
+return case when are_submitted then format('tasks[%s]: error', place - 1) else format('failures[%s]', place) end;
+
+-- Refuses (RD002) a failure that is not an object, or has an unknown class. Long texts are not refused; they are cut
+-- later. Nor is a value of another kind, because a refused report would lose its attempt, and those of its batch.
 create or replace function rdq._check_failure(argument text, failure jsonb) returns void
 language plpgsql
 as $$
@@ -3214,10 +3150,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_failure(text, jsonb) is
-'Refuses (RD002) a failure that is not an object, or has an unknown class. Long texts are not refused; they are cut
-later. Nor is a value of another kind, because a refused report would lose its attempt, and those of its batch.';
-
+-- Refuses (RD002) an unknown error class.
 create or replace function rdq._check_class(argument text, class text) returns void
 language plpgsql immutable
 as $$
@@ -3230,20 +3163,125 @@ begin
 end
 $$;
 
-comment on function rdq._check_class(text, text) is 'Refuses (RD002) an unknown error class.';
-
+-- Tells whether a text is an error class, or null.
 create or replace function rdq._is_class(class text) returns boolean
 language sql immutable
 return class is null or class collate "C" in ('TRANSIENT', 'PERMANENT', 'AMBIGUOUS');
 
-comment on function rdq._is_class(text) is 'Tells whether a text is an error class, or null.';
-
+-- Reads hold_lane or still_running; null for null. Both only make tasks wait, so whatever is not plainly false is true.
 create or replace function rdq._is_set(flag text) returns boolean
 language sql immutable
 return flag collate "C" not in ('false', '0', '');
 
-comment on function rdq._is_set(text) is
-'Reads hold_lane or still_running; null for null. Both only make tasks wait, so whatever is not plainly false is true.';
+-- Named stacks: in a batch, [n, failure] is a failure that has the stack of the earlier one at position n, with its own message
+-- in place of that one's. It is recorded as if it had been sent whole, but its stack is not sent, parsed or compared.
+--
+-- The form is not an object. So an older schema refuses it, and cannot store the failure without its stack.
+--
+-- Whoever takes a batch first calls _resolve_stacks(). After that each failure is an object again, but one that shares the stored
+-- stack of another has only that position, under the key rdq_stack. So always read a stack with _stack_in(). Whoever
+-- takes failures in another way removes that key.
+
+-- Returns a batch, counted from 1, in which each [n, failure] has become an object. Refuses (RD002) a wrong position, and
+-- stacks that are too large.
+create or replace function rdq._resolve_stacks(failures jsonb[], are_submitted boolean) returns jsonb[]
+language plpgsql
+as $$
+declare
+  -- Shorter than a stack that was cut. So a named stack is as it was sent, and the result is never cut.
+  longest constant integer := 60 * 1024;
+  -- A few bytes can name a long stack, or put a long message into it thousands of times.
+  room bigint := 16 * 1024 * 1024;
+  resolved jsonb[] := failures;
+  given jsonb;
+  place integer := 0;
+  named record;
+  last_number jsonb;
+  failure jsonb;
+  message text collate "C";
+  size bigint;
+begin
+  foreach given in array coalesce(failures, '{}') loop
+    place := place + 1;
+    if rdq._names_a_stack(given) then
+      if given -> 0 is distinct from last_number then
+        last_number := given -> 0;
+        named := rdq._named_stack(case when rdq._is_earlier(last_number, place) then failures[last_number::integer] end, longest);
+      end if;
+      failure := given -> 1;
+      message := coalesce(failure ->> 'message', '');
+      size := octet_length(named.stack) + named.occurrences * greatest(octet_length(message) - octet_length(named.message), 0);
+      room := room - size;
+      if size is null or size > longest or room < 0 or failure ? 'stack' then
+        raise sqlstate 'RD002' using
+          message = format('%s cannot name that stack: %s', rdq._failure_name(place, are_submitted), case
+            when failure ? 'stack' then 'it has one of its own'
+            when size is null then 'there is no earlier object with a stack at its position'
+            when size > longest then 'it has more than 60 KiB, with one of the two messages'
+            else 'all that this call names have more than 16 MiB'
+          end),
+          hint = 'In [n, failure], n is the position of an earlier failure, counted from 1. You can always send the stack itself.';
+      end if;
+      -- Where the stored stack would be wrong for this message, the failure gets its stack here.
+      resolved[place] := case
+        when message = named.message or named.fits_others and message <> '' and message = rdq._clip_message(message)
+          then rdq._clip_failure(failure) || jsonb_build_object('rdq_stack', last_number::integer)
+        else rdq._clip_failure(failure - 'rdq_stack' || jsonb_build_object('stack', replace(named.stack collate "C", named.message, message)))
+      end;
+    elsif given -> 'rdq_stack' is not null then
+      -- Ignored, like any key that is not documented.
+      resolved[place] := given - 'rdq_stack';
+    end if;
+  end loop;
+  return resolved;
+end
+$$;
+
+-- Tells whether an element of a batch has the form [n, failure].
+create or replace function rdq._names_a_stack(given jsonb) returns boolean
+language sql immutable
+return (jsonb_typeof(given -> 1) = 'object' and given -> 2 is null) is true;
+
+-- Returns the stack and message of a failure, and how often the message is in the stack. fits_others says that what is stored
+-- of this stack is also right for another message.
+create or replace function rdq._named_stack(
+  failure jsonb,
+  longest integer,
+  out stack text,
+  out message text,
+  out occurrences bigint,
+  out fits_others boolean
+)
+language plpgsql immutable
+as $$
+declare
+  marked text collate "C";
+begin
+  stack := failure ->> 'stack';
+  message := coalesce(failure ->> 'message', '');
+  occurrences := 0;
+  if octet_length(stack) <= longest then
+    marked := replace(stack collate "C", message, rdq._message_mark());
+    occurrences := (octet_length(stack) - octet_length(replace(stack collate "C", message, ''))) / greatest(octet_length(message), 1);
+    -- A stored stack keeps its message where that is part of a word, or was cut.
+    fits_others := marked = coalesce(rdq._template(stack, message), stack) and message = rdq._clip_message(message)
+      and strpos(stack collate "C", rdq._message_mark()) = 0;
+  end if;
+end
+$$;
+
+-- Returns the position of the failure whose stack is stored for failures[number]; usually that is its own.
+create or replace function rdq._stack_number(failures jsonb[], number bigint) returns bigint
+language sql immutable
+return coalesce((failures[number] -> 'rdq_stack')::bigint, number);
+
+-- Returns the stack of failures[number], whether it was sent or named.
+create or replace function rdq._stack_in(failures jsonb[], number bigint) returns text
+language sql immutable
+return coalesce(failures[number] ->> 'stack', replace(
+  (failures[rdq._stack_number(failures, number)] ->> 'stack') collate "C",
+  coalesce(failures[rdq._stack_number(failures, number)] ->> 'message', ''), coalesce(failures[number] ->> 'message', '')
+));
 
 -- Answer: what an HTTP answer that is no success means for its task. Workers in every language report the answer as it
 -- came, as a link {"status", "headers", "body"} of a failure's chains, and only this file reads it.
@@ -3254,6 +3292,7 @@ comment on function rdq._is_set(text) is
 -- Strangers write these headers. What cannot be read is ignored, nothing raises an error, and only twelve headers with four
 -- values each are read.
 
+-- Decides the class of an HTTP answer that is no success.
 create or replace function rdq._answer_class(answer jsonb) returns text
 language plpgsql stable
 as $$
@@ -3271,8 +3310,8 @@ begin
 end
 $$;
 
-comment on function rdq._answer_class(jsonb) is 'Decides the class of an HTTP answer that is no success.';
-
+-- Returns the wait that an HTTP answer has asked for with Retry-After, or else the one inferred from the reset of a quota. Each
+-- may be zero or null. A reset counts only if nothing remains, or the status is 429; then for a minute at most if some remains.
 create or replace function rdq._answer_waits(answer jsonb, moment timestamptz, out asked interval, out inferred interval)
 language plpgsql stable
 as $$
@@ -3302,10 +3341,7 @@ begin
 end
 $$;
 
-comment on function rdq._answer_waits(jsonb, timestamptz) is
-'Returns the wait that an HTTP answer has asked for with Retry-After, or else the one inferred from the reset of a quota. Each may be
-zero or null. A reset counts only if nothing remains, or the status is 429; then for a minute at most if some remains.';
-
+-- Returns a row for each quota that the headers tell of: what remains of it, and the seconds until it is reset. Either may be null.
 create or replace function rdq._quotas(headers jsonb, moment timestamptz) returns table (remaining numeric, reset numeric)
 language sql stable
 as $$
@@ -3328,9 +3364,7 @@ as $$
   from unnest((regexp_split_to_array(regexp_replace(headers ->> 'ratelimit', '"[^"]*"', '', 'g'), ',(?! *[a-z]+=)'))[:4]) i (item)
 $$;
 
-comment on function rdq._quotas(jsonb, timestamptz) is
-'Returns a row for each quota that the headers tell of: what remains of it, and the seconds until it is reset. Either may be null.';
-
+-- Returns the first four values of a header, in lower case and without days of the week.
 create or replace function rdq._header_items(content text) returns text[]
 language sql immutable
 -- The comma after the day of the week separates nothing.
@@ -3338,8 +3372,8 @@ return (regexp_split_to_array(
   regexp_replace(btrim(lower(content collate "C"), E' \t'), '(mon|tue|wed|thu|fri|sat|sun)[a-z]*,? +', '', 'g'), E'[ \t]*,[ \t]*'
 ))[:4];
 
-comment on function rdq._header_items(text) is 'Returns the first four values of a header, in lower case and without days of the week.';
-
+-- Reads a value of a header as seconds from the moment: a number, a Unix time, a duration such as 6m0s, or a date. Returns
+-- null for anything else.
 create or replace function rdq._header_seconds(name text, item text, moment timestamptz) returns numeric
 language plpgsql stable strict
 as $$
@@ -3358,10 +3392,7 @@ begin
 end
 $$;
 
-comment on function rdq._header_seconds(text, text, timestamptz) is
-'Reads a value of a header as seconds from the moment: a number, a Unix time, a duration such as 6m0s, or a date. Returns
-null for anything else.';
-
+-- Reads a date of HTTP or ISO 8601, as _header_items() returns it. Returns null for anything else.
 create or replace function rdq._header_time(item text, moment timestamptz) returns timestamptz
 language plpgsql stable strict
 as $$
@@ -3386,9 +3417,7 @@ exception when data_exception then
 end
 $$;
 
-comment on function rdq._header_time(text, timestamptz) is
-'Reads a date of HTTP or ISO 8601, as _header_items() returns it. Returns null for anything else.';
-
+-- Returns the headers of an answer that are read or kept, by name in lower case. Any other may be a secret.
 create or replace function rdq._answer_headers(answer jsonb) returns jsonb
 language plpgsql immutable
 as $$
@@ -3407,9 +3436,8 @@ begin
 end
 $$;
 
-comment on function rdq._answer_headers(jsonb) is
-'Returns the headers of an answer that are read or kept, by name in lower case. Any other may be a secret.';
-
+-- Returns the detail of a failure that has none of its own: the first of its strictest HTTP answers, or null. A body may quote
+-- the payload, and a detail is in no log, event or fingerprint.
 create or replace function rdq._answer_detail(chains jsonb) returns jsonb
 language plpgsql stable
 as $$
@@ -3425,18 +3453,14 @@ begin
 end
 $$;
 
-comment on function rdq._answer_detail(jsonb) is
-'Returns the detail of a failure that has none of its own: the first of its strictest HTTP answers, or null. A body may quote
-the payload, and a detail is in no log, event or fingerprint.';
-
+-- Returns the links of chains that have more of an HTTP answer than its status.
 create or replace function rdq._answers(chains jsonb) returns setof jsonb
 language sql immutable
 as $$
   select jsonb_path_query(chains, '$[*][*] ? (@.status.type() == "number" && (exists(@.headers) || exists(@.body)))')
 $$;
 
-comment on function rdq._answers(jsonb) is 'Returns the links of chains that have more of an HTTP answer than its status.';
-
+-- Returns a text of an answer, cut and without control characters.
 create or replace function rdq._printable(content text, max_bytes integer) returns text
 language plpgsql immutable strict
 as $$
@@ -3447,8 +3471,6 @@ begin
 end
 $$;
 
-comment on function rdq._printable(text, integer) is 'Returns a text of an answer, cut and without control characters.';
-
 -- Refusal: a PERMANENT answer that may be the fault of the destination, or of our key for it, and not of the task.
 --
 --   401, 403, 405        are refusals
@@ -3457,24 +3479,24 @@ comment on function rdq._printable(text, integer) is 'Returns a text of an answe
 --
 -- An attempt stores what only its report shows: whether the status alone has made it PERMANENT. The rest is decided when it is read.
 
+-- Tells whether an HTTP status may point to a maintenance page.
 create or replace function rdq._is_redirect(status text) returns boolean
 language sql immutable
 -- Not 303, which says that the work was done.
 return status in ('301', '302', '307', '308');
 
-comment on function rdq._is_redirect(text) is 'Tells whether an HTTP status may point to a maintenance page.';
-
+-- Tells whether an HTTP status is a refusal that can open a circuit breaker. Null for those that _may_be_refusal() decides.
 create or replace function rdq._refuses(status text) returns boolean
 language sql immutable
 return case when status in ('400', '405') or rdq._is_redirect(status) then null else (status in ('401', '403', '404')) is true end;
 
-comment on function rdq._refuses(text) is
-'Tells whether an HTTP status is a refusal that can open a circuit breaker. Null for those that _may_be_refusal() decides.';
-
-create or replace function rdq._reports_refusal(failure jsonb) returns boolean
+-- Tells whether the PERMANENT failures[number], as a worker reports it, has that class only because of a refusal; null as in
+-- _refuses().
+create or replace function rdq._refusal_in(failures jsonb[], number bigint) returns boolean
 language plpgsql stable
 as $$
 declare
+  failure constant jsonb := failures[number];
   deciding constant jsonpath := '$[*] ? (@.class.type() == "string" || @.status.type() == "number")';
   link jsonb;
   is_refusal boolean := false;
@@ -3482,7 +3504,7 @@ begin
   if (jsonb_typeof(failure -> 'chains') = 'array' and failure -> 'chains' @? deciding) is not true then
     -- The type is that of the root cause. If the stack shows an error around it, the class is that error's.
     return rdq._refuses(substring(failure ->> 'type' from '^http[.](...)$'))
-      and (failure ->> 'class' is not null and strpos(failure ->> 'stack', E'\nCaused by: ') > 0) is not true;
+      and (failure ->> 'class' is not null and strpos(rdq._stack_in(failures, number), E'\nCaused by: ') > 0) is not true;
   elsif failure ->> 'class' is not null then
     -- The handler, or a response rule of the endpoint, has overruled the answer.
     return false;
@@ -3500,23 +3522,17 @@ begin
 end
 $$;
 
-comment on function rdq._reports_refusal(jsonb) is
-'Tells whether a PERMANENT failure, as a worker reports it, has that class only because of a refusal; null as in _refuses().';
-
+-- Tells whether an attempt has failed for good because of a 401, 403 or 404. It is false for a failure that was imported.
 create or replace function rdq._is_refusal(attempt rdq.attempt) returns boolean
 language sql immutable parallel safe
 return attempt.is_refusal is true;
 
-comment on function rdq._is_refusal(rdq.attempt) is
-'Tells whether an attempt has failed for good because of a 401, 403 or 404. It is false for a failure that was imported.';
-
+-- Returns the HTTP status of a refusal. It is some other text if the handler has given a detail of its own.
 create or replace function rdq._status_of(attempt rdq.attempt) returns text
 language sql immutable
 return coalesce(attempt.detail ->> 'status', substr(attempt.error_type, length('http.') + 1));
 
-comment on function rdq._status_of(rdq.attempt) is
-'Returns the HTTP status of a refusal. It is some other text if the handler has given a detail of its own.';
-
+-- Tells whether an attempt has failed of a refusal.
 create or replace function rdq._may_be_refusal(attempt rdq.attempt, settings rdq.queue) returns boolean
 language plpgsql stable
 as $$
@@ -3536,8 +3552,7 @@ begin
 end
 $$;
 
-comment on function rdq._may_be_refusal(rdq.attempt, rdq.queue) is 'Tells whether an attempt has failed of a refusal.';
-
+-- Tells whether the first failure of a task was an error that may pass, and not the answer of this attempt.
 create or replace function rdq._failed_otherwise_first(attempt rdq.attempt) returns boolean
 language plpgsql stable
 -- Runs with the settings of its callers. Reads attempt_pkey.
@@ -3553,15 +3568,13 @@ begin
 end
 $$;
 
-comment on function rdq._failed_otherwise_first(rdq.attempt) is
-'Tells whether the first failure of a task was an error that may pass, and not the answer of this attempt.';
-
 -- Outage: which errors speak of their destination, and not of their task.
 --
 -- A worker reports what a library's exception carries as the failure's "hints", each {"status", "codes", "headers"}. A hint
 -- never changes the class, because the handler may have charged a card before it met that error. It tells recovery that
 -- the error is no bug, and its headers say how long to wait (see policy.sql). A hint that is malformed says nothing.
 
+-- Tells whether any hint of a failure has the status, or else a code, of an outage.
 create or replace function rdq._hints_at_outage(hints jsonb) returns boolean
 language plpgsql immutable
 as $$
@@ -3587,22 +3600,18 @@ begin
 end
 $$;
 
-comment on function rdq._hints_at_outage(jsonb) is 'Tells whether any hint of a failure has the status, or else a code, of an outage.';
-
+-- Tells whether a worker has said enough of a failure to tell it from a bug: a class, an HTTP answer, or the hint of an outage.
 create or replace function rdq._is_classified(failure jsonb) returns boolean
 language sql immutable
 return failure @? '$ ? (@.class != null || @.chains[*][*].class != null || @.chains[*][*].status != null)'
   or failure ? 'hints' and rdq._hints_at_outage(failure -> 'hints');
 
-comment on function rdq._is_classified(jsonb) is
-'Tells whether a worker has said enough of a failure to tell it from a bug: a class, an HTTP answer, or the hint of an outage.';
-
+-- Returns the length of an array, and 0 for anything else.
 create or replace function rdq._length_of(list jsonb) returns integer
 language sql immutable parallel safe
 return case when jsonb_typeof(list) = 'array' then jsonb_array_length(list) else 0 end;
 
-comment on function rdq._length_of(jsonb) is 'Returns the length of an array, and 0 for anything else.';
-
+-- Tells whether a status of HTTP, or a reply of SMTP, speaks of the service.
 create or replace function rdq._is_outage_status(status numeric) returns boolean
 language sql immutable parallel safe
 -- Libraries keep the statuses of HTTP and the replies of SMTP in the same places, so one list serves both.
@@ -3612,8 +3621,7 @@ return status in (401, 403) -- our own key is wrong
   -- The server is at fault, or SMTP refuses our login. With 501, and from 550, SMTP refuses one address or message.
   or status between 500 and 549 and status <> 501;
 
-comment on function rdq._is_outage_status(numeric) is 'Tells whether a status of HTTP, or a reply of SMTP, speaks of the service.';
-
+-- Tells whether a SQLSTATE speaks of the database, and not of the statement.
 create or replace function rdq._is_outage_sqlstate(code text) returns boolean
 language sql immutable parallel safe
 return code like '08___' -- no connection
@@ -3623,8 +3631,7 @@ return code like '08___' -- no connection
   or code in ('28000', '28P01') -- our own login is wrong
   or code = '57014'; -- a statement has timed out
 
-comment on function rdq._is_outage_sqlstate(text) is 'Tells whether a SQLSTATE speaks of the database, and not of the statement.';
-
+-- Tells whether the type or the code of an error is a common name for an outage.
 create or replace function rdq._is_outage_name(name text) returns boolean
 language plpgsql immutable parallel safe
 as $$
@@ -3649,8 +3656,8 @@ begin
 end
 $$;
 
-comment on function rdq._is_outage_name(text) is 'Tells whether the type or the code of an error is a common name for an outage.';
-
+-- Tells whether an error speaks of its destination. One that is AMBIGUOUS only by default does not: it may be a bug after the
+-- effect.
 create or replace function rdq._blames_destination(attempt rdq.attempt, settings rdq.queue) returns boolean
 language plpgsql stable
 as $$
@@ -3665,15 +3672,14 @@ begin
 end
 $$;
 
-comment on function rdq._blames_destination(rdq.attempt, rdq.queue) is
-'Tells whether an error speaks of its destination. One that is AMBIGUOUS only by default does not: it may be a bug after the effect.';
-
 -- Policy: every decision about a failure. These functions decide its class, the wait before the next attempt, and
 -- whether the task is dead. What an HTTP answer means is in answer.sql.
 --
 -- They depend on nothing but their arguments, so that pgTAP can test them with tables of values. None of them raises an
 -- error, because a failure must always be recorded.
 
+-- Decides the class of an error: the class that the worker gave, otherwise that of the first of the queue's
+-- error_rules whose glob matches the error type, otherwise AMBIGUOUS.
 create or replace function rdq._classify(explicit text, error_type text, rules jsonb) returns text
 language plpgsql immutable parallel safe
 as $$
@@ -3690,10 +3696,7 @@ begin
 end
 $$;
 
-comment on function rdq._classify(text, text, jsonb) is
-'Decides the class of an error: the class that the worker gave, otherwise that of the first of the queue''s
-error_rules whose glob matches the error type, otherwise AMBIGUOUS.';
-
+-- Decides the class of errors that came together: the strictest counts. Returns null if there are none.
 create or replace function rdq._classify_chains(chains jsonb, rules jsonb) returns text
 language plpgsql stable
 as $$
@@ -3709,9 +3712,9 @@ begin
 end
 $$;
 
-comment on function rdq._classify_chains(jsonb, jsonb) is
-'Decides the class of errors that came together: the strictest counts. Returns null if there are none.';
-
+-- Decides the class of an error and its causes, outermost first: by the first class or HTTP status among them, otherwise by
+-- the first of the error_rules that matches any of their types. Otherwise it is TRANSIENT if no connection was made, and else
+-- AMBIGUOUS.
 create or replace function rdq._classify_chain(chain jsonb, rules jsonb) returns text
 language plpgsql stable
 as $$
@@ -3738,11 +3741,8 @@ begin
 end
 $$;
 
-comment on function rdq._classify_chain(jsonb, jsonb) is
-'Decides the class of an error and its causes, outermost first: by the first class or HTTP status among them, otherwise by
-the first of the error_rules that matches any of their types. Otherwise it is TRANSIENT if no connection was made, and else
-AMBIGUOUS.';
-
+-- Returns the backoff after failure number attempt, before jitter: rung number attempt of the ladder, whose last
+-- rung repeats, or least(cap, base * factor^(attempt - 1)) if the queue has no ladder.
 create or replace function rdq._delay(
   attempt integer,
   backoff_base interval,
@@ -3764,17 +3764,13 @@ return case
   ))
 end;
 
-comment on function rdq._delay(integer, interval, double precision, interval, interval[]) is
-'Returns the backoff after failure number attempt, before jitter: rung number attempt of the ladder, whose last
-rung repeats, or least(cap, base * factor^(attempt - 1)) if the queue has no ladder.';
-
+-- Draws a delay at random between delay * (1 - jitter) and delay * (1 + jitter), separately for each row.
 create or replace function rdq._jittered(delay interval, jitter double precision) returns interval
 language sql volatile parallel safe
 return delay * (1 + jitter * (2 * random() - 1));
 
-comment on function rdq._jittered(interval, double precision) is
-'Draws a delay at random between delay * (1 - jitter) and delay * (1 + jitter), separately for each row.';
-
+-- Limits the delay that a worker asked for to between zero and one day, or backoff_cap if that is longer; null for
+-- null.
 create or replace function rdq._capped_retry_after(retry_after interval, backoff_cap interval) returns interval
 language sql immutable strict parallel safe
 -- Uses seconds, because adding a very long interval to a time raises an error. The limit is 24 hours, because a server
@@ -3784,10 +3780,7 @@ return make_interval(secs => greatest(0, least(
   greatest(86400, extract(epoch from backoff_cap))
 ))::double precision);
 
-comment on function rdq._capped_retry_after(interval, interval) is
-'Limits the delay that a worker asked for to between zero and one day, or backoff_cap if that is longer; null for
-null.';
-
+-- Reads the retry_after of a reported failure: a number of seconds, or an interval as text. Ignores anything else.
 create or replace function rdq._parse_retry_after(value jsonb) returns interval
 language plpgsql immutable
 as $$
@@ -3805,17 +3798,15 @@ exception when others then
 end
 $$;
 
-comment on function rdq._parse_retry_after(jsonb) is
-'Reads the retry_after of a reported failure: a number of seconds, or an interval as text. Ignores anything else.';
-
+-- Tells quickly whether _failure_waits() may find anything in a failure.
 create or replace function rdq._may_wait(failure jsonb) returns boolean
 language sql immutable
 return failure ? 'retry_after'
   or failure @? '$.chains[*][*].headers.keyvalue() ? (@.key like_regex "retry-after|rate-?limit" flag "i")'
   or failure @? '$.hints[*].headers.keyvalue() ? (@.key like_regex "retry-after|rate-?limit" flag "i")';
 
-comment on function rdq._may_wait(jsonb) is 'Tells quickly whether _failure_waits() may find anything in a failure.';
-
+-- Returns the waits of a failure, by its retry_after and by the headers of its answers and hints, and whether each is for the
+-- whole lane.
 create or replace function rdq._failure_waits(failure jsonb) returns table (asked interval, inferred interval, holds_lane boolean)
 language sql stable
 -- These statuses speak of the service, and not of one task (RFC 6585, section 4; RFC 9110, section 15.6.4).
@@ -3832,16 +3823,14 @@ as $$
   from jsonb_path_query(failure, '$.hints[*] ? (exists(@.headers))') h (hint), rdq._answer_waits(h.hint, rdq._now()) w
 $$;
 
-comment on function rdq._failure_waits(jsonb) is
-'Returns the waits of a failure, by its retry_after and by the headers of its answers and hints, and whether each is for the whole lane.';
-
+-- Returns the wait that counts, or null. An inferred one is at most backoff_cap, because its quota may not be the one that has
+-- refused.
 create or replace function rdq._capped_wait(asked interval, inferred interval, backoff_cap interval) returns interval
 language sql immutable parallel safe
 return greatest(rdq._capped_retry_after(asked, backoff_cap), case when inferred > backoff_cap then backoff_cap else inferred end);
 
-comment on function rdq._capped_wait(interval, interval, interval) is
-'Returns the wait that counts, or null. An inferred one is at most backoff_cap, because its quota may not be the one that has refused.';
-
+-- Returns how long to wait because a failure asks for it, or null if it does not. Jitter adds up to five minutes, but takes no wait
+-- past the deadline, and no inferred one past backoff_cap.
 create or replace function rdq._asked_to_wait(
   failure jsonb,
   backoff_cap interval,
@@ -3864,31 +3853,23 @@ begin
 end
 $$;
 
-comment on function rdq._asked_to_wait(jsonb, interval, double precision, interval) is
-'Returns how long to wait because a failure asks for it, or null if it does not. Jitter adds up to five minutes, but takes no wait
-past the deadline, and no inferred one past backoff_cap.';
-
+-- Returns how much of the budget is used up: every run counts, and every release beyond max_releases.
 create or replace function rdq._spent(runs bigint, releases bigint, max_releases integer) returns bigint
 language sql immutable parallel safe
 return runs + greatest(releases - max_releases, 0);
 
-comment on function rdq._spent(bigint, bigint, integer) is
-'Returns how much of the budget is used up: every run counts, and every release beyond max_releases.';
-
+-- Returns every reason for which a task can be dead. The check of rdq.dead has the same list.
 create or replace function rdq._dead_reasons() returns text[]
 language sql immutable parallel safe
 return '{EXHAUSTED,PERMANENT,AMBIGUOUS,DEADLINE,VANISHED,UNROUTABLE,CANCELLED,BEHIND,DEAD_LETTERED}'::text[];
 
-comment on function rdq._dead_reasons() is
-'Returns every reason for which a task can be dead. The check of rdq.dead has the same list.';
-
+-- Tells whether only a person may repeat the work after such a failure, even if the attempt was outside the budget.
 create or replace function rdq._forbids_repeat(error_class text, ambiguous_attempts integer) returns boolean
 language sql immutable parallel safe
 return error_class = 'AMBIGUOUS' and ambiguous_attempts = 1;
 
-comment on function rdq._forbids_repeat(text, integer) is
-'Tells whether only a person may repeat the work after such a failure, even if the attempt was outside the budget.';
-
+-- Decides whether a task is dead after an attempt, and why; null means that it is retried. The counts include that
+-- attempt.
 create or replace function rdq._verdict(
   outcome text,
   error_class text,
@@ -3912,10 +3893,8 @@ return case
   when next_at > give_up_at then 'DEADLINE'
 end;
 
-comment on function rdq._verdict(text, text, bigint, integer, bigint, integer, bigint, integer, timestamptz, timestamptz) is
-'Decides whether a task is dead after an attempt, and why; null means that it is retried. The counts include that
-attempt.';
-
+-- Foretells _verdict(): returns one row with what a task will have spent when it dies, and why, if all further attempts
+-- end as its last one did. The counts include that attempt.
 create or replace function rdq._attempt_limit(
   outcome text,
   error_class text,
@@ -3942,10 +3921,6 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._attempt_limit(text, text, bigint, integer, bigint, integer, bigint, integer, boolean) is
-'Foretells _verdict(): returns one row with what a task will have spent when it dies, and why, if all further attempts
-end as its last one did. The counts include that attempt.';
-
 -- Stacks: the attempts of a queue share each long stack, which is kept for as long as one of them has it.
 --
 -- The column stack of rdq.attempt holds a short stack itself, and of any other the key: 23 characters of a hash of queue
@@ -3964,59 +3939,18 @@ end as its last one did. The counts include that attempt.';
 --
 -- Any role can take advisory locks, but with these it can only cause copies and delay collections.
 
+-- Tells whether the column stack of an attempt has the form of a key.
 create or replace function rdq._is_stack_key(stack text) returns boolean
 language sql immutable parallel safe
 -- Inlined, and the same as the condition of the index attempt_by_stack.
 return octet_length(stack) = 23;
 
-comment on function rdq._is_stack_key(text) is 'Tells whether the column stack of an attempt has the form of a key.';
-
+-- Tells whether the column stack of an attempt has the form of the key of a template.
 create or replace function rdq._is_template_key(stack text) returns boolean
 language sql immutable parallel safe
 return rdq._is_stack_key(stack) and starts_with(stack collate "C", '#*');
 
-comment on function rdq._is_template_key(text) is 'Tells whether the column stack of an attempt has the form of the key of a template.';
-
-create or replace function rdq._message_mark() returns text
-language sql immutable parallel safe
--- A dump has it as it is, so it must not be Ctrl-Z, which ends a file on Windows.
-return E'\x10';
-
-comment on function rdq._message_mark() is 'Returns the character that stands for the message in a template.';
-
-create or replace function rdq._padded_template(stack text, message text) returns text
-language plpgsql immutable strict parallel safe
-as $$
-declare
-  mark constant text := rdq._message_mark();
-  padded constant text collate "C" := ' ' || stack || E'\n';
-  marked text collate "C";
-begin
-  if octet_length(stack) <= 100 or message = '' or strpos(padded, mark) > 0 then
-    return null;
-  end if;
-  -- Only a message between white space is taken out. So no word is cut in two, which an erasure could take for a term.
-  marked := replace(padded, ' ' || message || E'\n', ' ' || mark || E'\n');
-  marked := replace(replace(marked, ' ' || message || E'\r', ' ' || mark || E'\r'), ' ' || message || ' ', ' ' || mark || ' ');
-  return nullif(marked, padded);
-end
-$$;
-
-comment on function rdq._padded_template(text, text) is
-'Returns the _template() between a space and a line break. That is enough to compare templates, and counts no characters, which is slow.';
-
-create or replace function rdq._template(stack text, message text) returns text
-language sql immutable parallel safe
-return left(substr(rdq._padded_template(stack, message), 2), -1);
-
-comment on function rdq._template(text, text) is 'Returns a long stack with a mark in place of its message, or null if it is to be stored whole.';
-
-create or replace function rdq._filled(template text, message text) returns text
-language sql immutable parallel safe
-return replace(template collate "C", rdq._message_mark(), message);
-
-comment on function rdq._filled(text, text) is 'Returns the stack that _template() was given.';
-
+-- Returns the stack or template that a key names, if any.
 create or replace function rdq._shared_stack(queue text, key text) returns setof text
 language sql stable parallel safe
 -- Inlined.
@@ -4027,14 +3961,12 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._shared_stack(text, text) is 'Returns the stack or template that a key names, if any.';
-
+-- Returns the stack of an attempt, from two of its columns and its _shared_stack().
 create or replace function rdq._restored(stack text, content text, message text) returns text
 language sql immutable parallel safe
 return coalesce(case when rdq._is_template_key(stack) then rdq._filled(content, message) end, content collate "C", stack);
 
-comment on function rdq._restored(text, text, text) is 'Returns the stack of an attempt, from two of its columns and its _shared_stack().';
-
+-- Returns the stack of a stored attempt.
 create or replace function rdq._stack(attempt rdq.attempt) returns text
 language plpgsql stable parallel safe
 set enable_seqscan = off
@@ -4051,8 +3983,7 @@ begin
 end
 $$;
 
-comment on function rdq._stack(rdq.attempt) is 'Returns the stack of a stored attempt.';
-
+-- Returns the key of a stack's template, or of the stack if it has none, or null if an attempt holds the stack itself.
 create or replace function rdq._stack_key(queue text, stack text, template text) returns text
 language sql stable
 -- A key and its index entry take as much room as a short stack. One that looks like a key gets a key too.
@@ -4060,9 +3991,7 @@ return case when octet_length(stack) > 100 or rdq._is_stack_key(stack) then left
   case when template is null then '#' else '#*' end || encode(sha256(convert_to(queue || E'\n' || coalesce(template, stack), 'UTF8')), 'base64'), 23
 ) end;
 
-comment on function rdq._stack_key(text, text, text) is
-'Returns the key of a stack''s template, or of the stack if it has none, or null if an attempt holds the stack itself.';
-
+-- Does what _store_stack() does without reading, for a serializable submit. A tick deletes the copy if it is not needed.
 create or replace function rdq._copy_stack(queue text, stack text, message text) returns text
 language plpgsql
 as $$
@@ -4078,9 +4007,8 @@ begin
 end
 $$;
 
-comment on function rdq._copy_stack(text, text, text) is
-'Does what _store_stack() does without reading, for a serializable submit. A tick deletes the copy if it is not needed.';
-
+-- Returns what an attempt holds for a stack. The caller inserts that attempt, with this message or one that _resolve_stacks() lets
+-- share it, in the same transaction.
 create or replace function rdq._store_stack(queue text, stack text, message text) returns text
 language plpgsql
 set enable_seqscan = off
@@ -4104,16 +4032,14 @@ begin
 end
 $$;
 
-comment on function rdq._store_stack(text, text, text) is
-'Returns what an attempt holds for a stack. The caller inserts that attempt, with this very message, in the same transaction.';
-
+-- Returns the advisory lock that guards the stack with this key.
 create or replace function rdq._stack_lock(key text) returns bigint
 language sql immutable
 -- The first bytes spell "rdqstak". So few locks fit into the lock table, however many stacks a transaction has.
 return x'7264717374616b00'::bigint + (hashtext(key collate "C") & 31);
 
-comment on function rdq._stack_lock(text) is 'Returns the advisory lock that guards the stack with this key.';
-
+-- Deletes those of the stacks that no attempt has, and the surplus copies of the others, or leaves them to a tick. Whoever
+-- deletes attempts calls it.
 create or replace function rdq._collect_stacks(keys text[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -4157,10 +4083,7 @@ begin
 end
 $$;
 
-comment on function rdq._collect_stacks(text[]) is
-'Deletes those of the stacks that no attempt has, and the surplus copies of the others, or leaves them to a tick. Whoever
-deletes attempts calls it.';
-
+-- Collects the stacks that have been left to a tick, oldest first.
 create or replace function rdq._collect_loose_stacks(max_stacks integer) returns void
 language plpgsql
 set enable_seqscan = off
@@ -4184,13 +4107,13 @@ begin
 end
 $$;
 
-comment on function rdq._collect_loose_stacks(integer) is 'Collects the stacks that have been left to a tick, oldest first.';
-
 -- Frames: the places in the application that a stack names, which are part of a fingerprint.
 --
 -- To read them takes longer than all else in a death. So a batch reads them once for each template (see stack.sql). That is
 -- only right where the message cannot change them, so what _frames() looks for must be known to the two functions after it.
 
+-- Returns the frames of the application in a stack, each once, and without what a deploy changes: folders and line
+-- numbers. Returns null if there are none.
 create or replace function rdq._frames(stack text) returns text
 language plpgsql immutable strict parallel safe
 as $$
@@ -4245,10 +4168,8 @@ begin
 end
 $$;
 
-comment on function rdq._frames(text) is
-'Returns the frames of the application in a stack, each once, and without what a deploy changes: folders and line
-numbers. Returns null if there are none.';
-
+-- Returns the frames of all stacks of a template whose message _adds_no_frame(): empty if they have none, and null if they may
+-- differ.
 create or replace function rdq._shared_frames(template text) returns text
 language plpgsql immutable strict parallel safe
 as $$
@@ -4266,17 +4187,14 @@ begin
 end
 $$;
 
-comment on function rdq._shared_frames(text) is
-'Returns the frames of all stacks of a template whose message _adds_no_frame(): empty if they have none, and null if they may differ.';
-
+-- Tells whether nothing in a message can be taken for a frame of its stack, or hide one.
 create or replace function rdq._adds_no_frame(message text, stack text) returns boolean
 language sql immutable parallel safe
 -- The lines of a message could also push frames beyond the 500 lines that are read.
 return E'\n ' || message collate "C" not like all (array[E'\n  %', E'\n \t%', E'\n |%', '%  File "%', '% go /%'])
   and (strpos(message collate "C", E'\n') = 0 or message collate "C" !~ E'\n[ \t|]' and cardinality(string_to_array(stack collate "C", E'\n')) <= 500);
 
-comment on function rdq._adds_no_frame(text, text) is 'Tells whether nothing in a message can be taken for a frame of its stack, or hide one.';
-
+-- Takes the columns queue and stack of attempts, and returns the _shared_frames() of each template that several of them have.
 create or replace function rdq._frames_by_key(queues text[], stacks text[]) returns jsonb
 language plpgsql stable parallel safe
 set enable_seqscan = off
@@ -4292,9 +4210,6 @@ begin
   );
 end
 $$;
-
-comment on function rdq._frames_by_key(text[], text[]) is
-'Takes the columns queue and stack of attempts, and returns the _shared_frames() of each template that several of them have.';
 
 -- Fingerprint: which failures have the same cause. docs/reference/causes.md explains the rule with examples.
 --
@@ -4324,6 +4239,8 @@ comment on function rdq.fingerprint(text, text, text) is
 'Returns the fingerprint of a failure that has no stack and names no cause. Its 16 hexadecimal digits are computed from
 the handler, the error type, and the message, in which data is masked and codes are kept.';
 
+-- Returns the fingerprint of a failure. cause is the name that the failure gave to its cause, if any. The _shared_frames() of
+-- its template save time, and never change the result.
 create or replace function rdq._fingerprint(handler text, error_type text, message text, stack text, cause text, shared_frames text)
 returns text
 language plpgsql stable parallel safe
@@ -4339,22 +4256,17 @@ begin
 end
 $$;
 
-comment on function rdq._fingerprint(text, text, text, text, text, text) is
-'Returns the fingerprint of a failure. cause is the name that the failure gave to its cause, if any. The _shared_frames() of
-its template save time, and never change the result.';
-
+-- Returns the fingerprint of a single failure.
 create or replace function rdq._fingerprint(handler text, error_type text, message text, stack text, cause text) returns text
 language sql stable parallel safe
 return rdq._fingerprint(handler, error_type, message, stack, cause, null);
 
-comment on function rdq._fingerprint(text, text, text, text, text) is 'Returns the fingerprint of a single failure.';
-
+-- Returns the hash of the parts of a fingerprint.
 create or replace function rdq._fingerprint_hash(handler text, error_type text, wording text, frames text) returns text
 language sql stable parallel safe
 return left(encode(sha256(convert_to(concat(handler, E'\n', error_type, E'\n', wording, E'\n' || frames), 'UTF8')), 'hex'), 16);
 
-comment on function rdq._fingerprint_hash(text, text, text, text) is 'Returns the hash of the parts of a fingerprint.';
-
+-- Returns what a failure and its root cause say, without their data.
 create or replace function rdq._wording(message text, stack text) returns text
 language plpgsql stable parallel safe
 as $$
@@ -4371,8 +4283,8 @@ begin
 end
 $$;
 
-comment on function rdq._wording(text, text) is 'Returns what a failure and its root cause say, without their data.';
-
+-- Returns the fingerprint that a task gets if it dies of this attempt. The dead reason stands in for a missing error type;
+-- the attempt is null if the task never ran.
 create or replace function rdq._cause_of(handler text, attempt rdq.attempt, reason text, shared_frames text) returns text
 language sql stable parallel safe
 return rdq._fingerprint(
@@ -4380,23 +4292,18 @@ return rdq._fingerprint(
   nullif(attempt.detail ->> 'rdq_cause', ''), shared_frames
 );
 
-comment on function rdq._cause_of(text, rdq.attempt, text, text) is
-'Returns the fingerprint that a task gets if it dies of this attempt. The dead reason stands in for a missing error type;
-the attempt is null if the task never ran.';
-
+-- Returns the fingerprint of a single attempt.
 create or replace function rdq._cause_of(handler text, attempt rdq.attempt, reason text) returns text
 language sql stable parallel safe
 return rdq._cause_of(handler, attempt, reason, null);
 
-comment on function rdq._cause_of(text, rdq.attempt, text) is 'Returns the fingerprint of a single attempt.';
-
+-- Returns the letters and digits for a bracket expression.
 create or replace function rdq._word_characters() returns text
 language sql immutable parallel safe
 -- Beyond ASCII, everything but the Unicode blocks of punctuation and symbols.
 return E'0-9A-Za-z\\u00c0-\\u1fff\\u2c00-\\u2dff\\u3040-\\U0010ffff';
 
-comment on function rdq._word_characters() is 'Returns the letters and digits for a bracket expression.';
-
+-- Returns a message with its data masked, followed by its codes.
 create or replace function rdq._gist(message text) returns text
 language plpgsql immutable strict parallel safe
 as $$
@@ -4461,8 +4368,7 @@ begin
 end
 $$;
 
-comment on function rdq._gist(text) is 'Returns a message with its data masked, followed by its codes.';
-
+-- Returns the numbers in a message that are codes or statuses, and not data.
 create or replace function rdq._codes(message text) returns text
 language plpgsql immutable strict parallel safe
 as $$
@@ -4504,16 +4410,13 @@ begin
 end
 $$;
 
-comment on function rdq._codes(text) is 'Returns the numbers in a message that are codes or statuses, and not data.';
-
+-- Splits a text so that the matches of a pattern are the even elements. To judge the matches of a small pattern one by one
+-- takes a fifth of the time of a pattern that has lists of words and looks around.
 create or replace function rdq._split_around(message text, pattern text) returns text[]
 language sql immutable parallel safe
 return string_to_array(regexp_replace(message collate "C", pattern, E'\x1f\\&\x1f', 'g'), E'\x1f');
 
-comment on function rdq._split_around(text, text) is
-'Splits a text so that the matches of a pattern are the even elements. To judge the matches of a small pattern one by one
-takes a fifth of the time of a pattern that has lists of words and looks around.';
-
+-- Masks what a message quotes, except for names and for messages within it. It ends after the fortieth quotation.
 create or replace function rdq._unquoted(message text) returns text
 language plpgsql immutable strict parallel safe
 as $$
@@ -4564,9 +4467,7 @@ begin
 end
 $$;
 
-comment on function rdq._unquoted(text) is
-'Masks what a message quotes, except for names and for messages within it. It ends after the fortieth quotation.';
-
+-- Returns the type and message of the error with which a chain of errors began; null if the stack shows no chain.
 create or replace function rdq._root_cause(stack text) returns text
 language plpgsql immutable strict parallel safe
 as $$
@@ -4593,9 +4494,8 @@ begin
 end
 $$;
 
-comment on function rdq._root_cause(text) is
-'Returns the type and message of the error with which a chain of errors began; null if the stack shows no chain.';
-
+-- Returns the fingerprints of many attempts, in their order. Equal failures get one, and the frames of a stack are read once.
+-- The attempts are held in memory, so give it about a thousand at a time.
 create or replace function rdq._causes_of(handlers text[], attempts rdq.attempt[], reasons text[] default null) returns text[]
 language plpgsql stable
 set enable_seqscan = off
@@ -4627,10 +4527,6 @@ begin
 end
 $$;
 
-comment on function rdq._causes_of(text[], rdq.attempt[], text[]) is
-'Returns the fingerprints of many attempts, in their order. Equal failures get one, and the frames of a stack are read once.
-The attempts are held in memory, so give it about a thousand at a time.';
-
 -- Queues: named sets of settings. Here they are read, paused and held; admin/queue.sql creates, changes and drops them.
 
 create or replace function rdq.pause_queue(queue text, reason text default null) returns void
@@ -4645,7 +4541,7 @@ $$;
 
 comment on function rdq.pause_queue(text, text) is
 'Stops workers from claiming tasks of the queue. Running tasks continue, new tasks are accepted, and deadlines
-still apply. Errors: RD001, RD007, RD010.';
+still apply. Runners give back the tasks that they have claimed ahead. Errors: RD001, RD007, RD010.';
 
 create or replace function rdq.resume_queue(queue text, reason text default null) returns void
 language plpgsql security definer
@@ -4662,14 +4558,15 @@ comment on function rdq.resume_queue(text, text) is
 'Lets workers claim tasks of a paused queue again. It wakes them, unless the queue''s `notify` is false. Errors: RD001,
 RD004 (`rdq-runner cluster drain` is moving its tasks), RD007, RD010.';
 
+-- Wakes the workers of those queues whose notify is on.
 create or replace function rdq._wake_workers(queues text[]) returns void
 language sql
 as $$
   select count(rdq._notify('rdq_due', q.queue)) from rdq.queue q where q.queue = any (queues collate "C") and q.notify
 $$;
 
-comment on function rdq._wake_workers(text[]) is 'Wakes the workers of those queues whose notify is on.';
-
+-- Pauses or resumes a queue. If that changes anything, it writes a row of the audit, and tells workers that have claimed ahead
+-- of a pause.
 create or replace function rdq._set_pause(queue text, pause boolean, reason text) returns void
 language plpgsql
 set lock_timeout = '5s'
@@ -4690,6 +4587,9 @@ begin
   update rdq.queue q
   set paused_at = after.paused_at, pause_reason = after.pause_reason
   where q.queue = _set_pause.queue collate "C";
+  if pause and after.notify then
+    perform rdq._notify('rdq_pause', queue);
+  end if;
   perform rdq._audit(case when pause then 'pause_queue' else 'resume_queue' end, queue => queue, reason => reason,
     before => jsonb_build_object('paused_at', before.paused_at, 'pause_reason', before.pause_reason),
     after => jsonb_build_object('paused_at', after.paused_at, 'pause_reason', after.pause_reason));
@@ -4698,9 +4598,7 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._set_pause(text, boolean, text) is
-'Pauses or resumes a queue. Writes a row of the audit if that changes anything.';
-
+-- Returns the settings of a queue. Refuses (RD001) one that does not exist.
 create or replace function rdq._queue(queue text) returns rdq.queue
 language plpgsql stable
 as $$
@@ -4716,22 +4614,19 @@ begin
 end
 $$;
 
-comment on function rdq._queue(text) is 'Returns the settings of a queue. Refuses (RD001) one that does not exist.';
-
+-- Returns the class of rdq's advisory locks, which is its name in ASCII. A submit holds the lock (class,
+-- _queue_lock(queue)) in shared mode, and rdq.drop_queue takes it in exclusive mode.
 create or replace function rdq._queue_lock_class() returns integer
 language sql immutable
 return 7496817;
 
-comment on function rdq._queue_lock_class() is
-'Returns the class of rdq''s advisory locks, which is its name in ASCII. A submit holds the lock (class,
-_queue_lock(queue)) in shared mode, and rdq.drop_queue takes it in exclusive mode.';
-
+-- Returns the number of a queue's advisory lock.
 create or replace function rdq._queue_lock(queue text) returns integer
 language sql immutable parallel safe
 return hashtext(queue collate "C");
 
-comment on function rdq._queue_lock(text) is 'Returns the number of a queue''s advisory lock.';
-
+-- Makes sure that the queue, if it exists, is not dropped before this transaction ends. Call it before you read the
+-- queue.
 create or replace function rdq._hold_queue(queue text) returns boolean
 language plpgsql
 as $$
@@ -4748,10 +4643,8 @@ begin
 end
 $$;
 
-comment on function rdq._hold_queue(text) is
-'Makes sure that the queue, if it exists, is not dropped before this transaction ends. Call it before you read the
-queue.';
-
+-- Tells whether a queue has been changed or dropped since the snapshot of this transaction, or is about to be. It takes no
+-- lock, because the locks of overlapping transactions on one row would each make a multixact.
 create or replace function rdq._may_be_gone(queue text) returns boolean
 language plpgsql
 set lock_timeout = '1ms'
@@ -4771,10 +4664,8 @@ exception when serialization_failure or lock_not_available then
 end
 $$;
 
-comment on function rdq._may_be_gone(text) is
-'Tells whether a queue has been changed or dropped since the snapshot of this transaction, or is about to be. It takes no
-lock, because the locks of overlapping transactions on one row would each make a multixact.';
-
+-- Locks the row of a queue, so that the queue is not dropped. If it is being dropped, waits up to five seconds and
+-- then refuses (RD010).
 create or replace function rdq._hold_queue_row(queue text) returns void
 language plpgsql
 set lock_timeout = '5s'
@@ -4786,18 +4677,14 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._hold_queue_row(text) is
-'Locks the row of a queue, so that the queue is not dropped. If it is being dropped, waits up to five seconds and
-then refuses (RD010).';
-
+-- Tells whether an intake sends the tasks of a queue back to a broker.
 create or replace function rdq._returns(queue text) returns boolean
 language sql stable
 as $$
   select exists (select from rdq.source s where s.queue = _returns.queue collate "C" and s.returns)
 $$;
 
-comment on function rdq._returns(text) is 'Tells whether an intake sends the tasks of a queue back to a broker.';
-
+-- Refuses (RD002) a breaker in a source that returns its letters.
 create or replace function rdq._refuse_breaker(queue text) returns void
 language plpgsql
 as $$
@@ -4809,24 +4696,21 @@ begin
 end
 $$;
 
-comment on function rdq._refuse_breaker(text) is 'Refuses (RD002) a breaker in a source that returns its letters.';
-
 -- Drain: the pause of a queue whose tasks are being moved to another node (cluster/move.sql).
 --
 -- A queue has one pause_reason. A drain and an operator may both pause it, and neither may end the pause of the other.
 
+-- Returns the pause_reason by which a drain knows its own pauses.
 create or replace function rdq._drain_reason(node text) returns text
 language sql immutable
 return 'tasks are being moved; do not resume, but finish with: rdq-runner cluster drain ' || node;
 
-comment on function rdq._drain_reason(text) is 'Returns the pause_reason by which a drain knows its own pauses.';
-
+-- Returns the _drain_reason() in a pause_reason; null if no drain has paused the queue.
 create or replace function rdq._drain_of(pause_reason text) returns text
 language sql immutable
 return case when starts_with(pause_reason, rdq._drain_reason('')) then split_part(pause_reason, '  # also paused: ', 1) end;
 
-comment on function rdq._drain_of(text) is 'Returns the _drain_reason() in a pause_reason; null if no drain has paused the queue.';
-
+-- Returns why an operator has paused a queue, which may be empty; null if none has.
 create or replace function rdq._own_pause(queue rdq.queue) returns text
 language sql immutable
 return case
@@ -4834,8 +4718,8 @@ return case
   when queue.paused_at is not null then coalesce(queue.pause_reason, '')
 end;
 
-comment on function rdq._own_pause(rdq.queue) is 'Returns why an operator has paused a queue, which may be empty; null if none has.';
-
+-- Returns a queue after a pause or resume, in which the pauses of a drain and of an operator do not replace each other.
+-- Refuses (RD004) to resume during a drain, except with the reason that the drain gives at its end.
 create or replace function rdq._keep_drain(before rdq.queue, after rdq.queue, reason text) returns rdq.queue
 language plpgsql stable
 as $$
@@ -4860,16 +4744,13 @@ begin
 end
 $$;
 
-comment on function rdq._keep_drain(rdq.queue, rdq.queue, text) is
-'Returns a queue after a pause or resume, in which the pauses of a drain and of an operator do not replace each other.
-Refuses (RD004) to resume during a drain, except with the reason that the drain gives at its end.';
-
 -- Settings: what each setting of a queue may be.
 --
 -- A wrong setting is refused here, so that applying the settings to a failure cannot fail later.
 --
 -- A new setting is a row of rdq.queue_setting. A column in rdq.queue would make its upgrade wait for every open submit.
 
+-- Defines every setting of a queue: its kind, its default and its bounds. The bounds of intervals are in seconds.
 create or replace function rdq._setting_rules()
 returns table (key text, kind text, initial jsonb, minimum double precision, maximum double precision)
 language sql immutable
@@ -4912,16 +4793,13 @@ as $$
     ('on_event', 'target', 'null', null, null)
 $$;
 
-comment on function rdq._setting_rules() is
-'Defines every setting of a queue: its kind, its default and its bounds. The bounds of intervals are in seconds.';
-
+-- Returns the default settings of a queue, in the form in which they are stored.
 create or replace function rdq._default_settings() returns jsonb
 language sql immutable
 return (select jsonb_object_agg(r.key, nullif(r.initial, '"forever"')) from rdq._setting_rules() r);
 
-comment on function rdq._default_settings() is
-'Returns the default settings of a queue, in the form in which they are stored.';
-
+-- Returns settings in the form in which they are stored, with the default in place of null. Refuses (RD002) unknown
+-- settings and invalid values.
 create or replace function rdq._checked_settings(settings jsonb) returns jsonb
 language plpgsql immutable
 as $$
@@ -4953,10 +4831,7 @@ begin
 end
 $$;
 
-comment on function rdq._checked_settings(jsonb) is
-'Returns settings in the form in which they are stored, with the default in place of null. Refuses (RD002) unknown
-settings and invalid values.';
-
+-- Returns one setting in the form in which it is stored. Refuses (RD002) a value of the wrong kind or out of bounds.
 create or replace function rdq._checked_setting(
   key text,
   kind text,
@@ -5044,9 +4919,7 @@ exception when data_exception then
 end
 $$;
 
-comment on function rdq._checked_setting(text, text, jsonb, double precision, double precision) is
-'Returns one setting in the form in which it is stored. Refuses (RD002) a value of the wrong kind or out of bounds.';
-
+-- Tells whether a value is a valid array of error rules.
 create or replace function rdq._are_error_rules(value jsonb) returns boolean
 language sql immutable
 return pg_column_size(value) <= 262144 and jsonb_typeof(value) = 'array' and not exists (
@@ -5059,8 +4932,8 @@ return pg_column_size(value) <= 262144 and jsonb_typeof(value) = 'array' and not
     or rule.content - '{match,class}'::text[] <> '{}'
 );
 
-comment on function rdq._are_error_rules(jsonb) is 'Tells whether a value is a valid array of error rules.';
-
+-- Refuses (RD002) a keep_dead that is a small number without a unit: people mean days by 30, and no limit by 0. Also refuses
+-- a keep_succeeded that is too short for a breaker.
 create or replace function rdq._check_retention(settings jsonb, before rdq.queue, after rdq.queue) returns void
 language plpgsql immutable
 as $$
@@ -5082,10 +4955,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_retention(jsonb, rdq.queue, rdq.queue) is
-'Refuses (RD002) a keep_dead that is a small number without a unit: people mean days by 30, and no limit by 0. Also refuses
-a keep_succeeded that is too short for a breaker.';
-
+-- Returns the settings of a queue that have no column in rdq.queue, as an object.
 create or replace function rdq._other_settings(queue text) returns jsonb
 language plpgsql stable
 as $$
@@ -5098,8 +4968,7 @@ begin
 end
 $$;
 
-comment on function rdq._other_settings(text) is 'Returns the settings of a queue that have no column in rdq.queue, as an object.';
-
+-- Returns those of some queues whose dedupe_while is "waiting".
 create or replace function rdq._dedupes_waiting(queues text[]) returns text[]
 language plpgsql stable
 set enable_seqscan = off
@@ -5112,8 +4981,7 @@ begin
 end
 $$;
 
-comment on function rdq._dedupes_waiting(text[]) is 'Returns those of some queues whose dedupe_while is "waiting".';
-
+-- Returns the setting "recover" of a queue, or no row if it is off.
 create or replace function rdq._recover_setting(queue text) returns table (every interval, within interval)
 language sql stable
 -- Inlined.
@@ -5123,33 +4991,26 @@ as $$
   where s.queue = _recover_setting.queue collate "C" and s.setting = 'recover' and s.value <> 'null'
 $$;
 
-comment on function rdq._recover_setting(text) is 'Returns the setting "recover" of a queue, or no row if it is off.';
-
 -- Task: what a new task may be, and the form in which rdq.task stores it.
 --
 -- Every way to submit, and a redrive that edits a task, is checked by _check_task(). _is_plain() only saves that call.
 
+-- Tells whether a time is early enough to add delays to it; null for null.
 create or replace function rdq._is_usable_time(at timestamptz) returns boolean
 language sql immutable strict parallel safe
 return isfinite(at) and at < '10000-01-01 00:00:00+00';
 
-comment on function rdq._is_usable_time(timestamptz) is
-'Tells whether a time is early enough to add delays to it; null for null.';
-
+-- Returns the time if it is after the moment, otherwise null. A task stores run_at only if it had to wait for it.
 create or replace function rdq._later(at timestamptz, moment timestamptz) returns timestamptz
 language sql immutable parallel safe
 return case when at > moment then at end;
 
-comment on function rdq._later(timestamptz, timestamptz) is
-'Returns the time if it is after the moment, otherwise null. A task stores run_at only if it had to wait for it.';
-
+-- Returns the deadline of a task that was submitted without one.
 create or replace function rdq._default_deadline(start_at timestamptz, give_up_after interval) returns timestamptz
 language sql stable parallel safe
 return least(start_at, '10000-01-01 00:00:00+00') + give_up_after;
 
-comment on function rdq._default_deadline(timestamptz, interval) is
-'Returns the deadline of a task that was submitted without one.';
-
+-- Returns a content type in the form in which rdq.task stores it: null for text, and an empty string for JSON.
 create or replace function rdq._stored_type(content_type text) returns text
 language sql immutable parallel safe
 return case content_type collate "C"
@@ -5158,15 +5019,12 @@ return case content_type collate "C"
   else content_type
 end;
 
-comment on function rdq._stored_type(text) is
-'Returns a content type in the form in which rdq.task stores it: null for text, and an empty string for JSON.';
-
+-- Returns the content type that _stored_type() has shortened.
 create or replace function rdq._content_type(stored text) returns text
 language sql immutable parallel safe
 return case when stored is null then 'text/plain; charset=utf-8' when stored collate "C" = '' then 'application/json' else stored end;
 
-comment on function rdq._content_type(text) is 'Returns the content type that _stored_type() has shortened.';
-
+-- Returns a task as it was submitted, which is not stored yet.
 create or replace function rdq._new_submission(
   id uuid,
   queue text,
@@ -5189,10 +5047,8 @@ return row(
   created_at, rdq._later(run_at, created_at), lane, seq
 )::rdq._submission;
 
-comment on function rdq._new_submission(
-  uuid, text, text, text, bytea, text, jsonb, integer, timestamptz, text, timestamptz, timestamptz, text, bigint
-) is 'Returns a task as it was submitted, which is not stored yet.';
-
+-- Tells whether a task is of the most common kind, for which _check_task() would find nothing wrong. others is the
+-- number of further arguments that the caller gave. This saves a fifth of the time of a bulk submit.
 create or replace function rdq._is_plain(
   handler text,
   payload bytea,
@@ -5208,10 +5064,7 @@ return others = 0
     'text/plain; charset=utf-8', 'application/json', 'application/octet-stream'
   );
 
-comment on function rdq._is_plain(text, bytea, text, integer, integer) is
-'Tells whether a task is of the most common kind, for which _check_task() would find nothing wrong. others is the
-number of further arguments that the caller gave. This saves a fifth of the time of a bulk submit.';
-
+-- Refuses (RD002, RD006) a task that cannot be stored or could never run.
 create or replace function rdq._check_task(task rdq._submission, run_at timestamptz, error jsonb, max_payload_bytes integer)
 returns void
 language plpgsql
@@ -5256,9 +5109,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_task(rdq._submission, timestamptz, jsonb, integer) is
-'Refuses (RD002, RD006) a task that cannot be stored or could never run.';
-
+-- Refuses (RD002) invalid headers.
 create or replace function rdq._check_headers(headers jsonb) returns void
 language plpgsql immutable
 as $$
@@ -5282,8 +5133,6 @@ begin
 end
 $$;
 
-comment on function rdq._check_headers(jsonb) is 'Refuses (RD002) invalid headers.';
-
 -- Tickets: the state of a task, as it is read from the tables that hold its ticket.
 
 create or replace view rdq._waiting as
@@ -5301,6 +5150,7 @@ select a.* from rdq.archived a;
 
 comment on view rdq._all_dead is 'The tickets of all tasks that are DEAD, archived or not, for a search by id.';
 
+-- Returns the newest dead letters of a queue that died after a time.
 create or replace function rdq._latest_deaths(queue text, since timestamptz, most integer) returns setof rdq.dead
 language sql stable
 -- Inlined into its callers. Reads dead_by_queue backwards. With "=", dead_by_time would have the order too, and through that a quiet
@@ -5313,27 +5163,21 @@ as $$
   limit most
 $$;
 
-comment on function rdq._latest_deaths(text, timestamptz, integer) is 'Returns the newest dead letters of a queue that died after a time.';
-
+-- Returns how long a sent lease lasts: a thousand years.
 create or replace function rdq._sent_span() returns interval
 language sql immutable parallel safe
 -- Not infinity, which many drivers cannot read. In hours, because the length of a day depends on the time zone.
 return interval '8766000 hours';
 
-comment on function rdq._sent_span() is 'Returns how long a sent lease lasts: a thousand years.';
-
+-- Returns a time after which all sent leases end, and no others.
 create or replace function rdq._sent_from() returns timestamptz
 language sql immutable parallel safe
 return timestamptz '2900-01-01 00:00:00+00';
 
-comment on function rdq._sent_from() is 'Returns a time after which all sent leases end, and no others.';
-
+-- Returns when the message of a lease with this end was sent back to its broker; null for any other lease.
 create or replace function rdq._sent_at(expires_at timestamptz) returns timestamptz
 language sql stable parallel safe
 return case when expires_at >= rdq._sent_from() then expires_at - rdq._sent_span() end;
-
-comment on function rdq._sent_at(timestamptz) is
-'Returns when the message of a lease with this end was sent back to its broker; null for any other lease.';
 
 create or replace view rdq.tasks with (security_barrier) as
 select
@@ -5430,6 +5274,7 @@ end;
 
 comment on view rdq._sql_attempts is 'The leases whose handlers run in rdq.work at this moment, with the process id of each session.';
 
+-- Returns the process id of the session in which rdq.work is running a task; null if there is none.
 create or replace function rdq._sql_session(task_id uuid) returns integer
 language plpgsql stable
 as $$
@@ -5437,8 +5282,6 @@ begin
   return (select a.pid from rdq._sql_attempts a where a.task_id = _sql_session.task_id);
 end
 $$;
-
-comment on function rdq._sql_session(uuid) is 'Returns the process id of the session in which rdq.work is running a task; null if there is none.';
 
 -- History: every attempt is a row, which is kept as long as its task.
 --
@@ -5492,6 +5335,7 @@ reported after it had lost its claim. A failed attempt that recovery has added h
 To read a long history in pages: `before` leaves out the attempt with this number and all later ones, and `max_rows`
 keeps only the last of the others. Errors: RD002, RD003.';
 
+-- Returns a task as it was submitted. Refuses (RD003) one that does not exist.
 create or replace function rdq._task(task_id uuid) returns rdq.task
 language plpgsql stable
 as $$
@@ -5508,8 +5352,7 @@ begin
 end
 $$;
 
-comment on function rdq._task(uuid) is 'Returns a task as it was submitted. Refuses (RD003) one that does not exist.';
-
+-- Returns a task as it was submitted, if the caller has the capability in its queue.
 create or replace function rdq._task(task_id uuid, capability text) returns rdq.task
 language plpgsql stable
 as $$
@@ -5521,9 +5364,8 @@ begin
 end
 $$;
 
-comment on function rdq._task(uuid, text) is
-'Returns a task as it was submitted, if the caller has the capability in its queue.';
-
+-- Refuses a caller that lacks the capability in the queue of a task; null is no such task. A caller that may see
+-- the queue is told that it may not act there (RD007), and any other that the task does not exist (RD003).
 create or replace function rdq._require_for_task(capability text, queue text, task_id uuid) returns void
 language plpgsql stable
 as $$
@@ -5537,10 +5379,7 @@ begin
 end
 $$;
 
-comment on function rdq._require_for_task(text, text, uuid) is
-'Refuses a caller that lacks the capability in the queue of a task; null is no such task. A caller that may see
-the queue is told that it may not act there (RD007), and any other that the task does not exist (RD003).';
-
+-- Refuses (RD003) a task that does not exist. The error is the same if the caller may not see the task.
 create or replace function rdq._refuse_unknown_task(task_id uuid) returns void
 language plpgsql
 as $$
@@ -5551,9 +5390,7 @@ begin
 end
 $$;
 
-comment on function rdq._refuse_unknown_task(uuid) is
-'Refuses (RD003) a task that does not exist. The error is the same if the caller may not see the task.';
-
+-- Returns the state of a task, which follows from the table that holds its ticket; null if the task does not exist.
 create or replace function rdq._status(task_id uuid) returns text
 language plpgsql volatile
 -- Volatile, so that it sees what the calling statement itself has changed.
@@ -5568,9 +5405,7 @@ begin
 end
 $$;
 
-comment on function rdq._status(uuid) is
-'Returns the state of a task, which follows from the table that holds its ticket; null if the task does not exist.';
-
+-- Returns the state of a task; null if it does not exist, or is in a queue in which the caller may not work.
 create or replace function rdq._status_for_worker(task_id uuid) returns text
 language sql volatile
 set enable_seqscan = off
@@ -5581,9 +5416,9 @@ return (
   where t.id = _status_for_worker.task_id and rdq._permitted(t.queue, rdq._queue_patterns('worker'))
 );
 
-comment on function rdq._status_for_worker(uuid) is
-'Returns the state of a task; null if it does not exist, or is in a queue in which the caller may not work.';
-
+-- Counts the attempts of a task since its last redrive, but for the extra ones of recovery: runs, releases, ambiguous failures,
+-- failures that climbed the ladder (rungs), and attempts that vanished in a row. Also returns the next attempt number and the
+-- first one of this life. If has_history is false, it does not read the history.
 create or replace function rdq._tally(task_id uuid, life integer, has_history boolean)
 returns table (
   next_no integer,
@@ -5633,11 +5468,7 @@ as $$
   ) n
 $$;
 
-comment on function rdq._tally(uuid, integer, boolean) is
-'Counts the attempts of a task since its last redrive, but for the extra ones of recovery: runs, releases, ambiguous failures, failures that climbed
-the ladder (rungs), and attempts that vanished in a row. Also returns the next attempt number and the first one of
-this life. If has_history is false, it does not read the history.';
-
+-- Returns a row of _tally() for each ticket: the next attempt number, the runs, the releases, and the expiries in a row.
 create or replace function rdq._tallies(tickets rdq.due[]) returns bigint[]
 language plpgsql stable
 -- Runs with the settings of claim().
@@ -5651,9 +5482,7 @@ begin
 end
 $$;
 
-comment on function rdq._tallies(rdq.due[]) is
-'Returns a row of _tally() for each ticket: the next attempt number, the runs, the releases, and the expiries in a row.';
-
+-- Stores the counts of tasks for _tally(). The caller has taken their tickets, and has recorded an attempt of this life.
 create or replace function rdq._save_tallies(task_ids uuid[], lives integer[]) returns void
 language plpgsql
 -- Runs with the settings of _conclude().
@@ -5671,9 +5500,8 @@ begin
 end
 $$;
 
-comment on function rdq._save_tallies(uuid[], integer[]) is
-'Stores the counts of tasks for _tally(). The caller has taken their tickets, and has recorded an attempt of this life.';
-
+-- Returns when a handler, or any, last succeeded in a lane or without one, between two times. is_unknown says that there were
+-- more than `most` attempts to read.
 create or replace function rdq._last_success(
   queue text, lane_id uuid, handler text, since timestamptz, until timestamptz, started_by timestamptz, most integer default 2000,
   out at timestamptz, out is_unknown boolean
@@ -5709,10 +5537,6 @@ begin
 end
 $$;
 
-comment on function rdq._last_success(text, uuid, text, timestamptz, timestamptz, timestamptz, integer) is
-'Returns when a handler, or any, last succeeded in a lane or without one, between two times. is_unknown says that there were more than
-`most` attempts to read.';
-
 -- Events: an event is a task. The transaction in which something happens submits one that describes it.
 --
 --   setting   kind            when
@@ -5726,6 +5550,7 @@ comment on function rdq._last_success(text, uuid, text, timestamptz, timestamptz
 --
 -- An event task has the header rdq.event, which no producer can set. Its death is no event.
 
+-- Submits the events of tasks that _bury() has just buried and counted.
 create or replace function rdq._tell_deaths(task_ids uuid[]) returns void
 language plpgsql
 -- Runs with the settings of _bury().
@@ -5742,8 +5567,7 @@ begin
 end
 $$;
 
-comment on function rdq._tell_deaths(uuid[]) is 'Submits the events of tasks that _bury() has just buried and counted.';
-
+-- Submits the event of a breaker that was closed, and has just opened.
 create or replace function rdq._tell_breaker(gate rdq.gate, reason text) returns void
 language plpgsql
 as $$
@@ -5765,18 +5589,15 @@ begin
 end
 $$;
 
-comment on function rdq._tell_breaker(rdq.gate, text) is 'Submits the event of a breaker that was closed, and has just opened.';
-
 -- What an event says
 
+-- Returns an event. Its url is a path of the console, which _submit_events() completes.
 create or replace function rdq._event(kind text, queue text, path text, text text, fields jsonb) returns jsonb
 language sql volatile
 -- The object is posted to chats as it is, so it has none of their other keys, such as type, channel or priority.
 return jsonb_build_object('kind', kind, 'at', clock_timestamp(), 'queue', queue, 'url', path, 'text', text) || fields;
 
-comment on function rdq._event(text, text, text, text, jsonb) is
-'Returns an event. Its url is a path of the console, which _submit_events() completes.';
-
+-- Shortens each URL in a text to its scheme and host. The rest may be a secret, as in the URL of a chat's webhook.
 create or replace function rdq._without_paths(content text) returns text
 language sql immutable strict
 return regexp_replace(
@@ -5785,9 +5606,7 @@ return regexp_replace(
   E'(url: /)\\S+', E'\\1', 'g'
 );
 
-comment on function rdq._without_paths(text) is
-'Shortens each URL in a text to its scheme and host. The rest may be a secret, as in the URL of a chat''s webhook.';
-
+-- Returns somebody's text on one line, in a form that Slack and Mattermost show without a mention, a link or markup.
 create or replace function rdq._quoted_for_chat(content text) returns text
 language plpgsql stable strict
 as $$
@@ -5811,9 +5630,7 @@ begin
 end
 $$;
 
-comment on function rdq._quoted_for_chat(text) is
-'Returns somebody''s text on one line, in a form that Slack and Mattermost show without a mention, a link or markup.';
-
+-- Returns an event that describes a dead letter, without payload, headers or stack.
 create or replace function rdq._death_event(kind text, letter rdq.dead) returns jsonb
 language plpgsql
 as $$
@@ -5836,10 +5653,9 @@ begin
 end
 $$;
 
-comment on function rdq._death_event(text, rdq.dead) is 'Returns an event that describes a dead letter, without payload, headers or stack.';
-
 -- How it reaches its target
 
+-- Submits events, or leaves them in the outbox if their target refuses them.
 create or replace function rdq._emit(hook rdq.event_target, events jsonb[]) returns void
 language plpgsql
 as $$
@@ -5850,8 +5666,8 @@ begin
 end
 $$;
 
-comment on function rdq._emit(rdq.event_target, jsonb[]) is 'Submits events, or leaves them in the outbox if their target refuses them.';
-
+-- Submits all of the events, or none. Returns null, or why it could not. It needs no right: _set_other_settings() has
+-- checked that of whoever chose the target.
 create or replace function rdq._submit_events(target jsonb, events jsonb[]) returns text
 language plpgsql
 set lock_timeout = '100ms'
@@ -5895,10 +5711,7 @@ exception when others then
 end
 $$;
 
-comment on function rdq._submit_events(jsonb, jsonb[]) is
-'Submits all of the events, or none. Returns null, or why it could not. It needs no right: _set_other_settings() has
-checked that of whoever chose the target.';
-
+-- Locks a setting if nobody else has it, and tells whether it did.
 create or replace function rdq._lock_hook(hook rdq.event_target) returns boolean
 language plpgsql
 as $$
@@ -5915,8 +5728,8 @@ exception when serialization_failure then
 end
 $$;
 
-comment on function rdq._lock_hook(rdq.event_target) is 'Locks a setting if nobody else has it, and tells whether it did.';
-
+-- Submits the oldest events that wait for a setting, one for each key, or discards them if the setting was removed. Does
+-- nothing if another transaction is doing so.
 create or replace function rdq._send_outbox(hook rdq.event_target, most integer) returns void
 language plpgsql
 set enable_seqscan = off
@@ -5960,10 +5773,8 @@ exception when serialization_failure then
 end
 $$;
 
-comment on function rdq._send_outbox(rdq.event_target, integer) is
-'Submits the oldest events that wait for a setting, one for each key, or discards them if the setting was removed. Does
-nothing if another transaction is doing so.';
-
+-- Submits up to max_events waiting events for each setting of the queues. Forgets the keys of sent events when the counts of
+-- their deaths are forgotten.
 create or replace function rdq._send_outboxes(max_events integer, queues text[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -5991,12 +5802,9 @@ begin
 end
 $$;
 
-comment on function rdq._send_outboxes(integer, text[]) is
-'Submits up to max_events waiting events for each setting of the queues. Forgets the keys of sent events when the counts of
-their deaths are forgotten.';
-
 -- The settings
 
+-- Tells whether a value is valid for on_dead or on_event.
 create or replace function rdq._is_event_target(value jsonb) returns boolean
 language sql immutable
 return case jsonb_typeof(value) when 'object' then coalesce(
@@ -6007,8 +5815,6 @@ return case jsonb_typeof(value) when 'object' then coalesce(
       and value ->> 'console_url' collate "C" ~ '^https?://[][A-Za-z0-9._:-]+(/[A-Za-z0-9._~%/-]*)?$'),
   false
 ) else false end;
-
-comment on function rdq._is_event_target(jsonb) is 'Tells whether a value is valid for on_dead or on_event.';
 
 -- Transitions: the functions that move tickets.
 --
@@ -6035,6 +5841,8 @@ comment on function rdq._is_event_target(jsonb) is 'Tells whether a value is val
 -- planner from reordering the join, so it stays an index probe for each row. To delete many rows by key, they
 -- use "= any (array)".
 
+-- Locks the row that represents a task, and returns false if the row is gone. Waits up to five seconds for another
+-- transaction, then refuses (RD010).
 create or replace function rdq._lock_ticket(place regclass, ticket tid, task_id uuid) returns boolean
 language plpgsql
 set lock_timeout = '5s'
@@ -6062,10 +5870,7 @@ begin
 end
 $$;
 
-comment on function rdq._lock_ticket(regclass, tid, uuid) is
-'Locks the row that represents a task, and returns false if the row is gone. Waits up to five seconds for another
-transaction, then refuses (RD010).';
-
+-- Deletes and returns the leases whose claim tokens are right, and gives their lanes a turn.
 create or replace function rdq._take_leases(task_ids uuid[], claim_tokens uuid[]) returns rdq.lease[]
 language plpgsql
 set enable_seqscan = off
@@ -6098,9 +5903,7 @@ begin
 end
 $$;
 
-comment on function rdq._take_leases(uuid[], uuid[]) is
-'Deletes and returns the leases whose claim tokens are right, and gives their lanes a turn.';
-
+-- Returns the ticket of a task that waits, for _schedule().
 create or replace function rdq._new_ticket(
   task_id uuid,
   queue text,
@@ -6113,9 +5916,8 @@ create or replace function rdq._new_ticket(
 language sql immutable
 return row(task_id, queue, due_at, life, give_up_at, lane_id, seq)::rdq._ticket;
 
-comment on function rdq._new_ticket(uuid, text, timestamptz, integer, timestamptz, uuid, bigint) is
-'Returns the ticket of a task that waits, for _schedule().';
-
+-- Writes tickets into rdq.due. Wakes the runners of their queues (NOTIFY rdq_due, with the name of the queue),
+-- unless they are busy anyway.
 create or replace function rdq._schedule(tickets rdq._ticket[], ahead interval default '1 minute') returns void
 language plpgsql
 set enable_seqscan = off
@@ -6145,33 +5947,27 @@ begin
 end
 $$;
 
-comment on function rdq._schedule(rdq._ticket[], interval) is
-'Writes tickets into rdq.due. Wakes the runners of their queues (NOTIFY rdq_due, with the name of the queue),
-unless they are busy anyway.';
-
+-- Returns the due time to store in a new ticket: never more than a second ago, because the low water depends on
+-- that. Call it only after the transaction has written something.
 create or replace function rdq._not_past(due_at timestamptz) returns timestamptz
 language sql volatile
 -- It is one expression, so that it is inlined. The clock is read after the transaction has got its number.
 return greatest(due_at, clock_timestamp() - interval '1 second');
 
-comment on function rdq._not_past(timestamptz) is
-'Returns the due time to store in a new ticket: never more than a second ago, because the low water depends on
-that. Call it only after the transaction has written something.';
-
+-- Returns the statement_timeout of this session; null for none.
 create or replace function rdq._statement_timeout() returns interval
 language sql stable
 return nullif(pg_catalog.current_setting('statement_timeout')::interval, '0');
 
-comment on function rdq._statement_timeout() is 'Returns the statement_timeout of this session; null for none.';
-
+-- Tells whether PostgreSQL tracks the reads of this transaction. It does so by index page, so two submits that read a table
+-- which both write can abort each other although they share no row. A submit therefore avoids such reads at this level.
 create or replace function rdq._is_serializable() returns boolean
 language sql stable
 return pg_catalog.current_setting('transaction_isolation') = 'serializable';
 
-comment on function rdq._is_serializable() is
-'Tells whether PostgreSQL tracks the reads of this transaction. It does so by index page, so two submits that read a table
-which both write can abort each other although they share no row. A submit therefore avoids such reads at this level.';
-
+-- Returns one row: whether the runners of a queue already know that there is work. They then need no notification
+-- about tasks that are scheduled at this moment, by a transaction that began at began_at. A serializable one must not ask,
+-- because this reads where all other submits write.
 create or replace function rdq._is_busy(queue text, moment timestamptz, began_at timestamptz) returns setof boolean
 language sql stable
 -- Inlined into its callers, whose settings keep the planner from reading all of rdq.due.
@@ -6200,11 +5996,8 @@ as $$
   ) is not null
 $$;
 
-comment on function rdq._is_busy(text, timestamptz, timestamptz) is
-'Returns one row: whether the runners of a queue already know that there is work. They then need no notification
-about tasks that are scheduled at this moment, by a transaction that began at began_at. A serializable one must not ask,
-because this reads where all other submits write.';
-
+-- Raises an error if a transition would lose a ticket. A ticket whose task does not exist is dropped, with a row in
+-- the audit.
 create or replace function rdq._check_conserved(taken uuid[], written bigint) returns void
 language plpgsql
 as $$
@@ -6227,10 +6020,6 @@ begin
 end
 $$;
 
-comment on function rdq._check_conserved(uuid[], bigint) is
-'Raises an error if a transition would lose a ticket. A ticket whose task does not exist is dropped, with a row in
-the audit.';
-
 -- Outcomes: the engine leaves a note of what has ended, and a tick reads it once (incidents/observations.sql). Notes are only added, so
 -- nobody waits for anybody. A first attempt that succeeds leaves none.
 --
@@ -6242,6 +6031,7 @@ the audit.';
 --   SEEN            have run before there were notes                fingerprints, of those that are dead
 --   MOVED, ADOPTED  likewise, and are for recovery. If adopted, a refusal is known to count.
 
+-- Leaves a note in each queue of some tasks.
 create or replace function rdq._note_outcomes(kind text, tickets rdq._ticket[], errors text[] default null) returns void
 language plpgsql
 as $$
@@ -6254,8 +6044,7 @@ begin
 end
 $$;
 
-comment on function rdq._note_outcomes(text, rdq._ticket[], text[]) is 'Leaves a note in each queue of some tasks.';
-
+-- Leaves notes of tasks whose last attempts have none.
 create or replace function rdq._note_again(queue text, kind text, task_ids uuid[]) returns void
 language sql
 as $$
@@ -6266,12 +6055,12 @@ as $$
   group by g.place / 200
 $$;
 
-comment on function rdq._note_again(text, text, uuid[]) is 'Leaves notes of tasks whose last attempts have none.';
-
 -- Failure: turns what a worker has reported, or a producer submitted, into the columns of an attempt.
 --
 -- In an outage, hundreds of tasks fail alike. So each failure of a batch is read once, and each stack is stored once.
 
+-- Returns failures[number] for each number, as an attempt in the queue beside that number stores it. Stores the stacks, so the
+-- caller must insert these attempts in the same transaction.
 create or replace function rdq._store_failures(failures jsonb[], numbers integer[], queues text[], are_submitted boolean)
 returns rdq._failure[]
 language plpgsql
@@ -6282,15 +6071,18 @@ declare
   given record;
   failure rdq._failure;
   last_queue text collate "C";
+  last_number integer;
   was_marked boolean;
   last_shared text collate "C";
   stack text;
+  its_message text;
   place integer;
 begin
   -- Stacks that are stored as one come together, so a failure whose stack is not new has that of the failure before it.
+  -- One that names a stack stores that of the named failure, whose message the template leaves out.
   for given in
     select g.queue, g.number, g.places, f.error_class, f.error_type, f.message, f.detail, m.stack is not null as is_marked,
-      coalesce(m.stack, f.stack) collate "C" as shared
+      coalesce(m.stack, f.stack) collate "C" as shared, nullif(rdq._stack_number(failures, g.number), g.number) as named
     from (
       select g.queue collate "C", g.number, failures[g.number] as failure, array_agg(g.place) as places
       from unnest(queues, numbers) with ordinality g (queue, number, place)
@@ -6298,16 +6090,18 @@ begin
     ) g
     cross join lateral (select f.* from rdq._read_failure(g.failure, g.queue) f offset 0) f
     cross join lateral (select rdq._padded_template(f.stack, f.message) offset 0) m (stack)
-    order by g.queue, is_marked, shared
+    order by g.queue, named nulls first, is_marked, shared
   loop
-    if (given.queue = last_queue and given.is_marked = was_marked and given.shared = last_shared) is not true then
+    if (given.queue = last_queue and (given.named = last_number or given.is_marked = was_marked and given.shared = last_shared)) is not true then
       last_queue := given.queue;
+      last_number := coalesce(given.named, given.number);
       was_marked := given.is_marked;
       last_shared := given.shared;
-      stack := rdq._clip_stack(failures[given.number] ->> 'stack');
+      stack := rdq._clip_stack(failures[last_number] ->> 'stack');
+      its_message := rdq._clip_message(failures[last_number] ->> 'message');
       stack := case
-        when are_submitted and rdq._is_serializable() then rdq._copy_stack(given.queue, stack, given.message)
-        else rdq._store_stack(given.queue, stack, given.message)
+        when are_submitted and rdq._is_serializable() then rdq._copy_stack(given.queue, stack, its_message)
+        else rdq._store_stack(given.queue, stack, its_message)
       end;
     end if;
     if are_submitted and failures[given.number] @> '{"class": "PERMANENT", "gave_up": {}}' then
@@ -6325,10 +6119,7 @@ begin
 end
 $$;
 
-comment on function rdq._store_failures(jsonb[], integer[], text[], boolean) is
-'Returns failures[number] for each number, as an attempt in the queue beside that number stores it. Stores the stacks, so the
-caller must insert these attempts in the same transaction.';
-
+-- Returns one row with the class of a failure, and its texts cut to their limits.
 create or replace function rdq._read_failure(failure jsonb, queue text)
 returns table (error_class text, error_type text, message text, stack text, detail jsonb)
 language sql stable
@@ -6355,9 +6146,7 @@ as $$
   ) d (detail)
 $$;
 
-comment on function rdq._read_failure(jsonb, text) is
-'Returns one row with the class of a failure, and its texts cut to their limits.';
-
+-- Returns the own class of an error on which a producer has given up, if recovery may repeat that work; otherwise PERMANENT.
 create or replace function rdq._class_for_recovery(gave_up jsonb, queue text) returns text
 language sql stable
 as $$
@@ -6366,9 +6155,7 @@ as $$
   where f.error_class = 'TRANSIENT' or f.error_class = 'AMBIGUOUS' and gave_up -> 'retried' = 'true'
 $$;
 
-comment on function rdq._class_for_recovery(jsonb, text) is
-'Returns the own class of an error on which a producer has given up, if recovery may repeat that work; otherwise PERMANENT.';
-
+-- Tells whether the work of a submitted failure may have been done, in a queue that does not repeat such work unasked.
 create or replace function rdq._needs_a_person(error jsonb, queue text) returns boolean
 language plpgsql stable
 as $$
@@ -6379,9 +6166,7 @@ begin
 end
 $$;
 
-comment on function rdq._needs_a_person(jsonb, text) is
-'Tells whether the work of a submitted failure may have been done, in a queue that does not repeat such work unasked.';
-
+-- Returns the earliest time of the next attempt that a failure asks for, or null.
 create or replace function rdq._not_before(queue text, failure jsonb, give_up_at timestamptz, moment timestamptz)
 returns timestamptz
 language plpgsql
@@ -6397,22 +6182,18 @@ begin
 end
 $$;
 
-comment on function rdq._not_before(text, jsonb, timestamptz, timestamptz) is
-'Returns the earliest time of the next attempt that a failure asks for, or null.';
-
+-- Returns when a submitted failure happened: its "at", otherwise the moment. Refuses (RD002) an "at" that is not a
+-- time.
 create or replace function rdq._failed_at(error jsonb, moment timestamptz) returns timestamptz
 language sql stable
 -- The producer's clock may be ahead of the database's.
 return least(rdq._zoned_time('error.at', error ->> 'at'), moment);
 
-comment on function rdq._failed_at(jsonb, timestamptz) is
-'Returns when a submitted failure happened: its "at", otherwise the moment. Refuses (RD002) an "at" that is not a
-time.';
-
 -- Conclude: records how attempts ended. Failures that arrive with a task are recorded by its submit, import or intake.
 --
 -- The caller has taken the tickets. A task that succeeded gets no other; any other gets exactly one, due or dead.
 
+-- Ends tasks that succeeded: records the attempts. The caller has taken the leases.
 create or replace function rdq._record_successes(leases rdq.lease[], finished_at timestamptz) returns void
 language plpgsql
 set enable_seqscan = off
@@ -6465,9 +6246,8 @@ begin
 end
 $$;
 
-comment on function rdq._record_successes(rdq.lease[], timestamptz) is
-'Ends tasks that succeeded: records the attempts. The caller has taken the leases.';
-
+-- Ends attempts that did not succeed: records each, decides what happens to its task, and writes the next ticket.
+-- The caller has taken the tickets. failures are as a worker reports them; one with only a message explains a release.
 create or replace function rdq._conclude(endings rdq._ending[], failures jsonb[], forced_reason text default null)
 returns table (task_id uuid, status text, next_attempt_at timestamptz, dead_reason text, error_class text)
 language plpgsql
@@ -6504,7 +6284,7 @@ begin
       x.sent, (x.sent).task_id is not null and forced_reason is null as is_extra,
       rdq._lane_id(e.queue, t.lane) as lane_id, t.seq, q.breaker is not null as has_breaker,
       case c.error_class
-        when 'PERMANENT' then rdq._reports_refusal(failures[e.failure_no])
+        when 'PERMANENT' then rdq._refusal_in(failures, e.failure_no)
         when 'AMBIGUOUS' then nullif(not rdq._is_classified(failures[e.failure_no]), true)
       end as is_refusal,
       coalesce(forced_reason, rdq._verdict(
@@ -6610,10 +6390,7 @@ begin
 end
 $$;
 
-comment on function rdq._conclude(rdq._ending[], jsonb[], text) is
-'Ends attempts that did not succeed: records each, decides what happens to its task, and writes the next ticket.
-The caller has taken the tickets. failures are as a worker reports them; one with only a message explains a release.';
-
+-- Returns how the attempt of a lease has ended, for _conclude().
 create or replace function rdq._end_of(
   lease rdq.lease,
   outcome text,
@@ -6628,9 +6405,8 @@ return row(
   outcome, finished_at, failure_no, not_before, claim_token
 )::rdq._ending;
 
-comment on function rdq._end_of(rdq.lease, text, timestamptz, bigint, timestamptz, uuid) is
-'Returns how the attempt of a lease has ended, for _conclude().';
-
+-- Records how redriven tasks ended, for the runs that sent them. The caller has taken the tickets, so
+-- nobody else writes these rows.
 create or replace function rdq._end_redriven(task_ids uuid[], lives integer[], outcomes text[]) returns void
 language plpgsql
 -- Runs with the settings of _record_successes() and _bury().
@@ -6652,14 +6428,11 @@ begin
 end
 $$;
 
-comment on function rdq._end_redriven(uuid[], integer[], text[]) is
-'Records how redriven tasks ended, for the runs that sent them. The caller has taken the tickets, so
-nobody else writes these rows.';
-
 -- Bury: makes dead letters. Every death is written, counted and announced here, whatever its reason.
 --
 -- A restore, an import, a revert and the end of an extra attempt write rdq.dead too, but their tasks have died before.
 
+-- Returns the ticket of a new dead letter. _bury() adds the rest.
 create or replace function rdq._death(task_id uuid, queue text, life integer, reason text) returns rdq.dead
 language plpgsql immutable
 as $$
@@ -6674,9 +6447,10 @@ begin
 end
 $$;
 
-comment on function rdq._death(uuid, text, integer, text) is
-'Returns the ticket of a new dead letter. _bury() adds the rest.';
-
+-- Makes tasks dead letters, as of now unless they have a dead_at. The caller has taken their tickets. A death that has
+-- a fingerprint also has its handler, lane and error, and no dedupe key; for the others, these are looked up. Releases their
+-- keys, submits their events, and announces the deaths if the queue's notify is on (NOTIFY rdq_dead, with queue, handler,
+-- reason, count and one task_id as JSON). Deaths whose blocks is false are those of a withdrawal, and nobody is told of them.
 create or replace function rdq._bury(deaths rdq.dead[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -6807,12 +6581,7 @@ begin
 end
 $$;
 
-comment on function rdq._bury(rdq.dead[]) is
-'Makes tasks dead letters, as of now unless they have a dead_at. The caller has taken their tickets. A death that has
-a fingerprint also has its handler, lane and error, and no dedupe key; for the others, these are looked up. Releases their
-keys, submits their events, and announces the deaths if the queue''s notify is on (NOTIFY rdq_dead, with queue, handler,
-reason, count and one task_id as JSON). Deaths whose blocks is false are those of a withdrawal, and nobody is told of them.';
-
+-- Returns the counts of one cause in one queue that have a death at or after a time.
 create or replace function rdq._counts_of_cause(queue text, fingerprint text, since_at timestamptz)
 returns setof rdq.death_count
 language sql stable
@@ -6829,14 +6598,10 @@ as $$
   ) c
 $$;
 
-comment on function rdq._counts_of_cause(text, text, timestamptz) is
-'Returns the counts of one cause in one queue that have a death at or after a time.';
-
+-- Returns the time before which counts of deaths are deleted.
 create or replace function rdq._deaths_kept_since() returns timestamptz
 language sql stable
 return rdq._now() - interval '90 days';
-
-comment on function rdq._deaths_kept_since() is 'Returns the time before which counts of deaths are deleted.';
 
 -- Extra attempts: what recovery sends gets one attempt, beside its budget. If that fails, the task is as it was.
 --
@@ -6846,6 +6611,7 @@ comment on function rdq._deaths_kept_since() is 'Returns the time before which c
 --
 -- Nothing here waits for a tick or locks one of its rows.
 
+-- Returns the row of a task that is out for an extra attempt.
 create or replace function rdq._extra(task_id uuid, life integer) returns setof rdq.redriven
 language sql stable
 -- Inlined. "is true" leaves the planner only the primary key.
@@ -6856,8 +6622,7 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._extra(uuid, integer) is 'Returns the row of a task that is out for an extra attempt.';
-
+-- Tells whether a task is out for an extra attempt.
 create or replace function rdq._is_extra(task_id uuid, life integer) returns boolean
 language plpgsql stable
 -- Runs with the settings of claim(), which pays for this plan only if it finds a budget used up.
@@ -6867,8 +6632,7 @@ begin
 end
 $$;
 
-comment on function rdq._is_extra(uuid, integer) is 'Tells whether a task is out for an extra attempt.';
-
+-- Returns the dead letters that are out for an extra attempt, among task_ids unless that is null.
 create or replace function rdq._letters_out(task_ids uuid[]) returns setof rdq.dead
 language plpgsql stable rows 1
 set enable_seqscan = off
@@ -6888,8 +6652,7 @@ begin
 end
 $$;
 
-comment on function rdq._letters_out(uuid[]) is 'Returns the dead letters that are out for an extra attempt, among task_ids unless that is null.';
-
+-- Decides whether a task dies anew of an extra attempt, and why; null puts it back. letter is null for a task that was retrying.
 create or replace function rdq._verdict_of_extra(attempt rdq.attempt, letter rdq.dead, settings rdq.queue) returns text
 language plpgsql stable
 -- Runs with the settings of _conclude().
@@ -6914,9 +6677,7 @@ begin
 end
 $$;
 
-comment on function rdq._verdict_of_extra(rdq.attempt, rdq.dead, rdq.queue) is
-'Decides whether a task dies anew of an extra attempt, and why; null puts it back. letter is null for a task that was retrying.';
-
+-- Writes the next tickets of tasks whose extra attempts _conclude() has just recorded, and answers as that does.
 create or replace function rdq._end_extras(sent rdq.redriven[])
 returns table (task_id uuid, status text, next_attempt_at timestamptz, dead_reason text, error_class text)
 language plpgsql
@@ -6949,9 +6710,8 @@ begin
 end
 $$;
 
-comment on function rdq._end_extras(rdq.redriven[]) is
-'Writes the next tickets of tasks whose extra attempts _conclude() has just recorded, and answers as that does.';
-
+-- Puts tasks back as they were before recovery sent them. The caller has taken their tickets. The outcome is DEAD if the
+-- attempt has failed, and CANCELLED if it says nothing. A letter that was withdrawn in the meantime is cancelled.
 create or replace function rdq._return(sent rdq.redriven[], outcome text) returns void
 language plpgsql
 -- Runs with the settings of its callers.
@@ -7002,19 +6762,15 @@ begin
 end
 $$;
 
-comment on function rdq._return(rdq.redriven[], text) is
-'Puts tasks back as they were before recovery sent them. The caller has taken their tickets. The outcome is DEAD if the attempt has
-failed, and CANCELLED if it says nothing. A letter that was withdrawn in the meantime is cancelled.';
-
+-- Returns the deadline of a task that has no live ticket, from its last attempt. Without one in this life, it is that of the
+-- submit.
 create or replace function rdq._deadline(life integer, submitted timestamptz, last rdq.attempt) returns timestamptz
 language sql immutable
 -- Only the ticket has the deadline that a redrive has given, so the attempts of later lives repeat it. In the first life, they
 -- repeat the "expires" of work that its producer gave up, which binds recovery and no redrive.
 return case when life = 0 then least(last.life_deadline, submitted) when last.life = life then last.life_deadline else submitted end;
 
-comment on function rdq._deadline(integer, timestamptz, rdq.attempt) is
-'Returns the deadline of a task that has no live ticket, from its last attempt. Without one in this life, it is that of the submit.';
-
+-- Puts back those of the tasks that wait for an extra attempt, and returns their ids. Skips locked tickets.
 create or replace function rdq._recall(task_ids uuid[]) returns uuid[]
 language plpgsql
 set enable_seqscan = off
@@ -7041,9 +6797,7 @@ begin
 end
 $$;
 
-comment on function rdq._recall(uuid[]) is
-'Puts back those of the tasks that wait for an extra attempt, and returns their ids. Skips locked tickets.';
-
+-- Buries waiting tasks that will not run, as _bury() does. A dead letter that has waited for an extra attempt is put back instead.
 create or replace function rdq._bury_waiting(deaths rdq.dead[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -7063,9 +6817,7 @@ begin
 end
 $$;
 
-comment on function rdq._bury_waiting(rdq.dead[]) is
-'Buries waiting tasks that will not run, as _bury() does. A dead letter that has waited for an extra attempt is put back instead.';
-
+-- Returns the detail of an attempt as histories show it: an extra one is marked.
 create or replace function rdq._tagged_detail(detail jsonb, extra text) returns jsonb
 language sql stable
 return case when extra is null then detail else
@@ -7073,15 +6825,12 @@ return case when extra is null then detail else
   || jsonb_build_object('rdq_recovery', extra)
 end;
 
-comment on function rdq._tagged_detail(jsonb, text) is 'Returns the detail of an attempt as histories show it: an extra one is marked.';
-
+-- Tells whether a task is a dead letter that recovery has taken out for an extra attempt.
 create or replace function rdq._is_out(task_id uuid) returns boolean
 language sql stable
 return exists (
   select from rdq.redriven o where o.task_id = _is_out.task_id and o.outcome is null and o.recovery_id is not null and (o.letter).task_id is not null
 );
-
-comment on function rdq._is_out(uuid) is 'Tells whether a task is a dead letter that recovery has taken out for an extra attempt.';
 
 -- Dedupe: which live tasks of a queue hold a key. rdq's own work never competes for a key, and a submit never ends a task.
 --
@@ -7096,24 +6845,22 @@ comment on function rdq._is_out(uuid) is 'Tells whether a task is a dead letter 
 -- A join leaves no trace, so a task may have been given new work at any time until it died. Its letter is therefore superseded
 -- only by a newer task that started after that death. The newest task of a key is superseded only by a withdrawal.
 
+-- Returns the hash of a dedupe key.
 create or replace function rdq._key_hash(dedupe_key text) returns bytea
 language sql stable
 return sha256(convert_to(dedupe_key, 'UTF8'));
 
-comment on function rdq._key_hash(text) is 'Returns the hash of a dedupe key.';
-
+-- Returns how the rows of _give_keys() begin for all holders in one lane.
 create or replace function rdq._key_in_lane(key_hash bytea, lane_id uuid) returns bytea
 language sql immutable
 return key_hash || coalesce(substr(uuid_send(lane_id), 1, 8), int8send(0));
 
-comment on function rdq._key_in_lane(bytea, uuid) is 'Returns how the rows of _give_keys() begin for all holders in one lane.';
-
+-- Returns an upper bound for each key_hash that has a prefix.
 create or replace function rdq._past(prefix bytea) returns bytea
 language sql immutable
 return prefix || decode(repeat('ff', 32), 'hex');
 
-comment on function rdq._past(bytea) is 'Returns an upper bound for each key_hash that has a prefix.';
-
+-- Returns the rows of the live tasks that hold a dedupe key.
 create or replace function rdq._holders(queue text, key_hash bytea) returns setof rdq.dedupe
 language sql stable
 -- Inlined into its callers. Reads dedupe_pkey.
@@ -7123,8 +6870,7 @@ as $$
   where d.queue = _holders.queue collate "C" and d.key_hash between _holders.key_hash and rdq._past(_holders.key_hash)
 $$;
 
-comment on function rdq._holders(text, bytea) is 'Returns the rows of the live tasks that hold a dedupe key.';
-
+-- Makes stored tasks holders of their dedupe keys, beside any others.
 create or replace function rdq._give_keys(task_ids uuid[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -7140,8 +6886,7 @@ begin
 end
 $$;
 
-comment on function rdq._give_keys(uuid[]) is 'Makes stored tasks holders of their dedupe keys, beside any others.';
-
+-- Releases the dedupe keys of these tasks.
 create or replace function rdq._free_keys(task_ids uuid[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -7152,8 +6897,8 @@ begin
 end
 $$;
 
-comment on function rdq._free_keys(uuid[]) is 'Releases the dedupe keys of these tasks.';
-
+-- Releases the keys of tasks that have succeeded or died. A queue that recovers records when they last started, because the
+-- tasks may soon be deleted.
 create or replace function rdq._end_keys(task_ids uuid[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -7174,10 +6919,7 @@ begin
 end
 $$;
 
-comment on function rdq._end_keys(uuid[]) is
-'Releases the keys of tasks that have succeeded or died. A queue that recovers records when they last started, because the tasks may
-soon be deleted.';
-
+-- Returns when a task last started, or no row if it never has. An attempt that its producer made counts as of the submit.
 create or replace function rdq._last_start(task_id uuid, created_at timestamptz) returns setof timestamptz
 language sql stable
 -- Inlined. Reads attempt_pkey backwards.
@@ -7189,17 +6931,15 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._last_start(uuid, timestamptz) is
-'Returns when a task last started, or no row if it never has. An attempt that its producer made counts as of the submit.';
-
+-- Tells whether a task that dies for this reason takes the place of older letters of its key. It does if its own attempt has
+-- ended it: recovery then sends it instead, or it was rejected or may have had its effect, which an older payload must not
+-- undo.
 create or replace function rdq._may_supersede(dead_reason text) returns boolean
 language sql immutable
 return dead_reason not in ('CANCELLED', 'DEADLINE', 'UNROUTABLE', 'BEHIND');
 
-comment on function rdq._may_supersede(text) is
-'Tells whether a task that dies for this reason takes the place of older letters of its key. It does if its own attempt has ended it:
-recovery then sends it instead, or it was rejected or may have had its effect, which an older payload must not undo.';
-
+-- Tells whether a newer task of the same key has started after the death of a letter, and has ended, in a queue that recovers.
+-- A withdrawal of the key counts as such a task.
 create or replace function rdq._is_superseded(task_id uuid) returns boolean
 language plpgsql stable
 -- Runs with the settings of its callers. Reads key_end_by_key.
@@ -7214,10 +6954,7 @@ begin
 end
 $$;
 
-comment on function rdq._is_superseded(uuid) is
-'Tells whether a newer task of the same key has started after the death of a letter, and has ended, in a queue that recovers.
-A withdrawal of the key counts as such a task.';
-
+-- Returns when a letter died, also if it is archived or out for an extra attempt; null for any other task.
 create or replace function rdq._died_at(letter_id uuid) returns timestamptz
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -7232,8 +6969,8 @@ begin
 end
 $$;
 
-comment on function rdq._died_at(uuid) is 'Returns when a letter died, also if it is archived or out for an extra attempt; null for any other task.';
-
+-- Returns those tasks that must not become live, because a holder of their key, or an earlier one among them, does their work.
+-- A letter that its strict lane waits for is never among them: the holder may be waiting behind it.
 create or replace function rdq._duplicates(task_ids uuid[], to_queue text default null) returns uuid[]
 language plpgsql
 set enable_seqscan = off
@@ -7257,10 +6994,7 @@ begin
 end
 $$;
 
-comment on function rdq._duplicates(uuid[], text) is
-'Returns those tasks that must not become live, because a holder of their key, or an earlier one among them, does their work.
-A letter that its strict lane waits for is never among them: the holder may be waiting behind it.';
-
+-- Tells whether a holder of a key can do the work of another task.
 create or replace function rdq._is_key_held(queue text, key_hash bytea) returns boolean
 language plpgsql stable
 set enable_seqscan = off
@@ -7274,8 +7008,7 @@ begin
 end
 $$;
 
-comment on function rdq._is_key_held(text, bytea) is 'Tells whether a holder of a key can do the work of another task.';
-
+-- Tells whether work may be left to a holder: not if it can never run again, or is a dead letter that has only an extra attempt.
 create or replace function rdq._takes_work(holder uuid) returns boolean
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -7297,9 +7030,7 @@ begin
 end
 $$;
 
-comment on function rdq._takes_work(uuid) is
-'Tells whether work may be left to a holder: not if it can never run again, or is a dead letter that has only an extra attempt.';
-
+-- Tells whether a claim would bury a task, for its deadline or its budget.
 create or replace function rdq._is_unfit(ticket rdq.due, moment timestamptz) returns boolean
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -7317,8 +7048,6 @@ begin
 end
 $$;
 
-comment on function rdq._is_unfit(rdq.due, timestamptz) is 'Tells whether a claim would bury a task, for its deadline or its budget.';
-
 -- Join: a submit whose dedupe key is held returns the holder, and that task does the work of both.
 --
 -- So the holder must not start before the joiner has committed, or it would miss what the joiner has written. The joiner
@@ -7329,6 +7058,8 @@ comment on function rdq._is_unfit(rdq.due, timestamptz) is 'Tells whether a clai
 --   live      the submit joins it all the same. Producers that find nothing to join compete for one row, and so get one task.
 --   waiting   the submit stores another task, under a row of its own. So it waits for nobody.
 
+-- Returns for each task of one queue the id of the task that it joins, otherwise its own id. Takes the keys that are free, and
+-- returns the ids for which it did.
 create or replace function rdq._join_by_key(
   tasks rdq._submission[],
   errors jsonb[],
@@ -7374,10 +7105,7 @@ begin
 end
 $$;
 
-comment on function rdq._join_by_key(rdq._submission[], jsonb[]) is
-'Returns for each task of one queue the id of the task that it joins, otherwise its own id. Takes the keys that are free, and
-returns the ids for which it did.';
-
+-- Joins a holder of a key, and returns its id. Otherwise makes taker a holder, unless that is null, and returns null.
 create or replace function rdq._join(queue text, key_hash bytea, taker uuid, only_waiting boolean) returns uuid
 language plpgsql
 set enable_seqscan = off
@@ -7420,9 +7148,7 @@ begin
 end
 $$;
 
-comment on function rdq._join(text, bytea, uuid, boolean) is
-'Joins a holder of a key, and returns its id. Otherwise makes taker a holder, unless that is null, and returns null.';
-
+-- Joins one of the holders of a key, and returns its id; null if none will do.
 create or replace function rdq._join_one(holders uuid[], only_waiting boolean) returns uuid
 language plpgsql
 -- Runs with the settings of _join().
@@ -7472,8 +7198,8 @@ begin
 end
 $$;
 
-comment on function rdq._join_one(uuid[], boolean) is 'Joins one of the holders of a key, and returns its id; null if none will do.';
-
+-- Tells whether a submit passes over a letter that a run has sent, because a revert would take the new work back with it. It
+-- does so where one more call is harmless: under "waiting", and in a queue that recovers.
 create or replace function rdq._refuses_joins(holder uuid, only_waiting boolean) returns boolean
 language plpgsql stable
 -- Runs with the settings of _join().
@@ -7490,10 +7216,8 @@ begin
 end
 $$;
 
-comment on function rdq._refuses_joins(uuid, boolean) is
-'Tells whether a submit passes over a letter that a run has sent, because a revert would take the new work back with it. It does so
-where one more call is harmless: under "waiting", and in a queue that recovers.';
-
+-- Keeps a waiting task from starting until this transaction has ended, by a lock on its ticket or on the task. Returns false if
+-- it cannot do so at once.
 create or replace function rdq._hold_back(holder uuid, by_ticket boolean, in_savepoint boolean) returns boolean
 language plpgsql
 -- Runs with the settings of _join().
@@ -7512,10 +7236,7 @@ begin
 end
 $$;
 
-comment on function rdq._hold_back(uuid, boolean, boolean) is
-'Keeps a waiting task from starting until this transaction has ended, by a lock on its ticket or on the task. Returns false if
-it cannot do so at once.';
-
+-- Calls _hold_back() for rows that may have changed since the snapshot.
 create or replace function rdq._hold_back_in_savepoint(holder uuid, by_ticket boolean) returns boolean
 language plpgsql
 -- "for key share" follows the newer versions of a row, and waits for their locks in spite of "skip locked".
@@ -7528,8 +7249,7 @@ exception when serialization_failure or lock_not_available then
 end
 $$;
 
-comment on function rdq._hold_back_in_savepoint(uuid, boolean) is 'Calls _hold_back() for rows that may have changed since the snapshot.';
-
+-- Lets _hold_back() know that these tasks start. Returns those that must not, because it has locked them.
 create or replace function rdq._close_to_joiners(task_ids uuid[]) returns uuid[]
 language plpgsql
 -- Runs with the settings of claim().
@@ -7543,9 +7263,7 @@ begin
 end
 $$;
 
-comment on function rdq._close_to_joiners(uuid[]) is
-'Lets _hold_back() know that these tasks start. Returns those that must not, because it has locked them.';
-
+-- Tells whether a ticket is the first that claims would take from its lane, or of those without a lane.
 create or replace function rdq._is_next(ticket rdq.due) returns boolean
 language plpgsql stable
 set enable_seqscan = off
@@ -7569,8 +7287,7 @@ begin
 end
 $$;
 
-comment on function rdq._is_next(rdq.due) is 'Tells whether a ticket is the first that claims would take from its lane, or of those without a lane.';
-
+-- Tells whether a ticket is as good as next, because other transactions hold those ahead of it, which claims therefore skip.
 create or replace function rdq._is_behind_locked(ticket rdq.due) returns boolean
 language plpgsql
 set enable_seqscan = off
@@ -7611,11 +7328,9 @@ begin
 end
 $$;
 
-comment on function rdq._is_behind_locked(rdq.due) is
-'Tells whether a ticket is as good as next, because other transactions hold those ahead of it, which claims therefore skip.';
-
 -- A probe finds a row without a read that _is_serializable() warns of: it inserts with "on conflict", and takes that back.
 
+-- Returns the ids of those tasks with a dedupe key that are stored already.
 create or replace function rdq._probe_ids(tasks rdq._submission[]) returns uuid[]
 language plpgsql
 as $$
@@ -7638,8 +7353,7 @@ exception when no_data_found then
 end
 $$;
 
-comment on function rdq._probe_ids(rdq._submission[]) is 'Returns the ids of those tasks with a dedupe key that are stored already.';
-
+-- Tells whether a row has the bare hash of a key, or somebody is writing one.
 create or replace function rdq._probe_key(queue text, key_hash bytea) returns boolean
 language plpgsql
 set lock_timeout = '1ms'
@@ -7655,8 +7369,7 @@ exception when no_data_found or serialization_failure or lock_not_available then
 end
 $$;
 
-comment on function rdq._probe_key(text, bytea) is 'Tells whether a row has the bare hash of a key, or somebody is writing one.';
-
+-- Returns a holder of a key, in any queue, that _probe_key() would miss.
 create or replace function rdq._holder_with_suffix(hash bytea) returns uuid
 language plpgsql stable
 -- Runs with the settings of _join().
@@ -7667,8 +7380,6 @@ begin
 end
 $$;
 
-comment on function rdq._holder_with_suffix(bytea) is 'Returns a holder of a key, in any queue, that _probe_key() would miss.';
-
 -- Admission: stores checked tasks, each with its first ticket.
 --
 -- _insert_new() is for tasks that cannot exist yet. _admit() is for those with an id of the caller, a dedupe key or a
@@ -7678,6 +7389,7 @@ comment on function rdq._holder_with_suffix(bytea) is 'Returns a holder of a key
 -- not know whether its commit succeeded can repeat the submit. The same id with another handler or payload is refused,
 -- because that work would be lost.
 
+-- Stores tasks of one queue whose ids are new, and that have neither a dedupe key nor a failure. Returns their ids in order.
 create or replace function rdq._insert_new(tasks rdq._submission[], notify boolean) returns uuid[]
 language plpgsql
 set enable_seqscan = off
@@ -7723,9 +7435,8 @@ begin
 end
 $$;
 
-comment on function rdq._insert_new(rdq._submission[], boolean) is
-'Stores tasks of one queue whose ids are new, and that have neither a dedupe key nor a failure. Returns their ids in order.';
-
+-- Admits a batch. One that takes the first dedupe keys of its transaction begins again if PostgreSQL finds it in a deadlock, as
+-- with a producer that submits the same keys one by one.
 create or replace function rdq._admit_batch(tasks rdq._submission[], run_ats timestamptz[], errors jsonb[])
 returns table (task_id uuid, outcome text)
 language plpgsql
@@ -7754,10 +7465,8 @@ begin
 end
 $$;
 
-comment on function rdq._admit_batch(rdq._submission[], timestamptz[], jsonb[]) is
-'Admits a batch. One that takes the first dedupe keys of its transaction begins again if PostgreSQL finds it in a deadlock, as with
-a producer that submits the same keys one by one.';
-
+-- Stores new tasks, each with its first ticket, or with the submitted failure as attempt 1. Returns for each the id
+-- of the task that represents it, which is its own or that of an existing task, and the outcome as hand_over() does.
 create or replace function rdq._admit(
   tasks rdq._submission[],
   run_ats timestamptz[],
@@ -7863,10 +7572,9 @@ begin
 end
 $$;
 
-comment on function rdq._admit(rdq._submission[], timestamptz[], jsonb[], boolean) is
-'Stores new tasks, each with its first ticket, or with the submitted failure as attempt 1. Returns for each the id
-of the task that represents it, which is its own or that of an existing task, and the outcome as hand_over() does.';
-
+-- Records errors[number] as attempt 1 of new tasks of one queue, and schedules or buries them. taken_keys are the tasks that
+-- have just taken a dedupe key. _conclude() cannot do this: it reads each task and its history, which would make serializable
+-- submits abort each other.
 create or replace function rdq._fail_submitted(tickets rdq._ticket[], handlers text[], numbers integer[], errors jsonb[], taken_keys uuid[])
 returns void
 language plpgsql
@@ -7897,7 +7605,7 @@ begin
     )
     select t.task_id, 1, 0, t.queue, 'FAILED', t.error_class, t.error_type, t.message, t.stack, t.detail, least(t.failed_at, moment),
       t.not_before, case
-        when t.error_class = 'PERMANENT' then rdq._reports_refusal(errors[t.number])
+        when t.error_class = 'PERMANENT' then rdq._refusal_in(errors, t.number)
         when rdq._is_classified(coalesce(t.gave_up, errors[t.number])) then false
       end,
       rdq._zoned_time('error.gave_up.expires', t.gave_up ->> 'expires')
@@ -7930,11 +7638,12 @@ begin
       from (
         select d.stack collate "C" as key, min(d.number) as number from dying d where rdq._is_template_key(d.stack) group by 1 having min(d.number) < max(d.number)
       ) k
-      cross join lateral rdq._read_failure(errors[k.number], settings.queue) f
+      cross join lateral rdq._read_failure(errors[rdq._stack_number(errors, k.number)], settings.queue) f
     ),
     cause as materialized (
       select c.*, rdq._fingerprint(
-        c.handler, coalesce(f.error_type, c.verdict), f.message, f.stack, nullif(f.detail ->> 'rdq_cause', ''), (select s.frames from shared s) ->> c.key
+        c.handler, coalesce(f.error_type, c.verdict), f.message, rdq._clip_stack(rdq._stack_in(errors, c.number)),
+        nullif(f.detail ->> 'rdq_cause', ''), (select s.frames from shared s) ->> c.key
       ) as fingerprint
       from (select distinct d.number, d.handler, d.verdict, d.stack collate "C" as key from dying d) c
       cross join lateral rdq._read_failure(errors[c.number], settings.queue) f
@@ -7952,11 +7661,9 @@ begin
 end
 $$;
 
-comment on function rdq._fail_submitted(rdq._ticket[], text[], integer[], jsonb[], uuid[]) is
-'Records errors[number] as attempt 1 of new tasks of one queue, and schedules or buries them. taken_keys are the tasks that
-have just taken a dedupe key. _conclude() cannot do this: it reads each task and its history, which would make serializable
-submits abort each other.';
-
+-- After a submit that found existing tasks: returns the places of those whose existing task has gone since, so that
+-- they are submitted again. Refuses (RD005, RD011) an id that belongs to other work. places are those of the tasks in
+-- their batch, if they came in one.
 create or replace function rdq._known_no_more(tasks rdq._submission[], ids uuid[], taken_keys uuid[], fresh bigint[], places bigint[])
 returns bigint[]
 language plpgsql
@@ -8006,11 +7713,7 @@ begin
 end
 $$;
 
-comment on function rdq._known_no_more(rdq._submission[], uuid[], uuid[], bigint[], bigint[]) is
-'After a submit that found existing tasks: returns the places of those whose existing task has gone since, so that
-they are submitted again. Refuses (RD005, RD011) an id that belongs to other work. places are those of the tasks in
-their batch, if they came in one.';
-
+-- Refuses an id that belongs to a task of another queue (RD005), or to one with another handler or payload (RD011).
 create or replace function rdq._refuse_id(task_id uuid, other_queue text, difference text, index bigint) returns void
 language plpgsql
 as $$
@@ -8031,9 +7734,8 @@ begin
 end
 $$;
 
-comment on function rdq._refuse_id(uuid, text, text, bigint) is
-'Refuses an id that belongs to a task of another queue (RD005), or to one with another handler or payload (RD011).';
-
+-- Makes the commit of this transaction wait until the synchronous standbys have all that it has seen. Call it before you
+-- answer that something is stored already.
 create or replace function rdq._await_standby() returns void
 language plpgsql
 as $$
@@ -8054,10 +7756,6 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._await_standby() is
-'Makes the commit of this transaction wait until the synchronous standbys have all that it has seen. Call it before you
-answer that something is stored already.';
 
 -- Submit: stores new tasks, in the transaction of the caller.
 --
@@ -8134,7 +7832,7 @@ begin
       outcome := 'running';
       return;
     elsif num_nonnulls(dedupe_key, error, task_id) > 0 then
-      admitted := rdq._admit(array[given], array[run_at], array[error], is_batch => false);
+      admitted := rdq._admit(array[given], array[run_at], array[error - 'rdq_stack'], is_batch => false);
       task_id := admitted.answers[1];
       outcome := admitted.outcomes[1];
       return;
@@ -8183,6 +7881,7 @@ comment on function rdq.hand_over(text, text, bytea, jsonb, timestamptz, timesta
 
 Errors: as for `rdq.submit`.';
 
+-- Tells whether the outcome of a guard's hand_over() is `running`.
 create or replace function rdq._is_work_running(work rdq._submission, anywhere boolean) returns boolean
 language plpgsql
 -- Runs with the settings of hand_over().
@@ -8200,8 +7899,6 @@ begin
   );
 end
 $$;
-
-comment on function rdq._is_work_running(rdq._submission, boolean) is 'Tells whether the outcome of a guard''s hand_over() is `running`.';
 
 create or replace function rdq.submit(
   queue text,
@@ -8366,7 +8063,8 @@ task. If one task is wrong, none is submitted, and the error names the item.
 - `content_types`: `application/octet-stream` where it is null
 - `options`: the other parameters of `rdq.submit` as objects, such as `{"dedupe_key": "order 42"}`; null where there
   are none. Times are ISO 8601 with their offset from UTC. To send an `error` only once, give in its place the position
-  of the earlier task that has it, counted from 1.
+  of the earlier task that has it, counted from 1. With such a position `n`, `[n, error]` names only the stack, as in
+  `rdq.report`.
 
 This is the fastest way to submit many tasks if they have no `options`, and if the driver sends arrays in binary. If it
 sends them without their types, add casts: `$2::text[], $3::bytea[]`.
@@ -8454,6 +8152,7 @@ from 0, as in `tasks[2]: payload is null`.
 
 Errors: as for `rdq.submit`.';
 
+-- Returns the payload of a task without options. Refuses (RD002, RD006) the task by its index if it is wrong.
 create or replace function rdq._checked_payload(
   index bigint,
   handler text,
@@ -8478,9 +8177,7 @@ exception when others then
 end
 $$;
 
-comment on function rdq._checked_payload(bigint, text, bytea, text, rdq.queue) is
-'Returns the payload of a task without options. Refuses (RD002, RD006) the task by its index if it is wrong.';
-
+-- Refuses (RD002) the arrays of submit_many() if their lengths differ, or if options repeat what is in another array.
 create or replace function rdq._check_arrays(handlers text[], payloads bytea[], content_types text[], options jsonb[])
 returns void
 language plpgsql immutable
@@ -8505,9 +8202,6 @@ begin
 end
 $$;
 
-comment on function rdq._check_arrays(text[], bytea[], text[], jsonb[]) is
-'Refuses (RD002) the arrays of submit_many() if their lengths differ, or if options repeat what is in another array.';
-
 -- Submit many, from JSON: reads and checks a batch whose tasks may have any option. An error names its item.
 
 create or replace function rdq.submit_many(queue text, tasks jsonb) returns setof uuid
@@ -8524,6 +8218,7 @@ submitted, and the error names the item.
 Each task is an object whose keys are the parameters of `rdq.submit`. A `payload` that is a string is stored as
 text, any other as JSON; `payload_base64` is for bytes. `run_at` and `give_up_at` are ISO 8601 times with their
 offset from UTC. An `error` that repeats may be the position of the earlier task that has it, counted from 1.
+With such a position `n`, `[n, error]` names only the stack, as in `rdq.report`.
 `jsonb` rewrites a JSON payload: pass the tasks as `json` or `text` if its exact bytes matter.
 
 Errors: as for `rdq.submit`.';
@@ -8568,6 +8263,7 @@ comment on function rdq.submit_many(text, text) is
 'Takes the tasks as text, so that a JSON payload is stored exactly as it was written. If PostgreSQL cannot convert
 an item to `jsonb`, for example because it contains a NUL character, the error names that item.';
 
+-- Returns the elements of a batch. Refuses (RD002) one that is no array.
 create or replace function rdq._items(tasks jsonb) returns jsonb[]
 language plpgsql immutable
 as $$
@@ -8581,8 +8277,8 @@ begin
 end
 $$;
 
-comment on function rdq._items(jsonb) is 'Returns the elements of a batch. Refuses (RD002) one that is no array.';
-
+-- Does the work of submit_many(). Handlers, payloads and content types are in the items, or in their own arrays. Of a JSON
+-- payload that is in both, the array has the bytes as they were written.
 create or replace function rdq._submit_many(queue text, items jsonb[], handlers text[], payloads bytea[], content_types text[])
 returns table (task_id uuid, outcome text)
 language plpgsql
@@ -8603,17 +8299,15 @@ begin
     raise;
   end;
   if not are_new then
-    return query select a.* from rdq._admit_batch(tasks, run_ats, errors) a;
+    return query select a.* from rdq._admit_batch(tasks, run_ats, rdq._resolve_stacks(errors, are_submitted => true)) a;
   else
     return query select unnest(rdq._insert_new(tasks, settings.notify)), 'new';
   end if;
 end
 $$;
 
-comment on function rdq._submit_many(text, jsonb[], text[], bytea[], text[]) is
-'Does the work of submit_many(). Handlers, payloads and content types are in the items, or in their own arrays. Of a JSON
-payload that is in both, the array has the bytes as they were written.';
-
+-- Reads and checks the tasks of _submit_many(). are_new says that none has an id, a dedupe key or a failure. Its errors do
+-- not name the item; _refuse_item() does that.
 create or replace function rdq._parse_submissions(
   items jsonb[],
   handlers text[],
@@ -8636,7 +8330,8 @@ begin
     count(n.error) + count(n.task_id) + count((n.task).dedupe_key) = 0
   into tasks, run_ats, errors, are_new
   from (
-    select i.run_at, i.error, i.task_id, i.lane, rdq._new_submission(
+    select i.run_at, i.error, i.task_id, i.lane, case when rdq._names_a_stack(i.error) then i.error -> 1 else i.error end as failure,
+    rdq._new_submission(
       id => coalesce(i.task_id, rdq.uuid_v7()),
       queue => settings.queue,
       handler => i.handler,
@@ -8689,22 +8384,20 @@ begin
         nullif((n.task).headers, '{}'), n.run_at, (n.task).give_up_at, (n.task).max_attempts, (n.task).dedupe_key,
         (n.task).handler_version, nullif(rdq._is_lane(n.lane), true), nullif(
           jsonb_typeof(n.error) = 'number'
-            or (jsonb_typeof(n.error) = 'object' and rdq._is_class(n.error ->> 'class') and not n.error ? 'at'), true
+            or (jsonb_typeof(n.failure) = 'object' and rdq._is_class(n.failure ->> 'class') and not n.failure ? 'at'), true
         )
       )
     ) then true
-    -- _admit() checks a number, which needs the other items.
+    -- A position is checked later, because that needs the other items.
     else (select true from rdq._check_task(
-      n.task, n.run_at, case when jsonb_typeof(n.error) <> 'number' then n.error end, settings.max_payload_bytes
+      n.task, n.run_at, case when jsonb_typeof(n.error) <> 'number' then n.failure end, settings.max_payload_bytes
     ))
   end;
 end
 $$;
 
-comment on function rdq._parse_submissions(jsonb[], text[], bytea[], text[], rdq.queue) is
-'Reads and checks the tasks of _submit_many(). are_new says that none has an id, a dedupe key or a failure. Its errors do
-not name the item; _refuse_item() does that.';
-
+-- Returns true, or refuses (RD002) an item that is no object, or has an unknown key, a value of the wrong kind or two
+-- payloads. _parse_submissions() checks the values that may be "any" here.
 create or replace function rdq._check_item(item jsonb) returns boolean
 language plpgsql stable
 as $$
@@ -8722,10 +8415,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_item(jsonb) is
-'Returns true, or refuses (RD002) an item that is no object, or has an unknown key, a value of the wrong kind or two
-payloads. _parse_submissions() checks the values that may be "any" here.';
-
+-- Raises the error of the first wrong item of submit_many(), and names the item.
 create or replace function rdq._refuse_item(items jsonb[], handlers text[], payloads bytea[], content_types text[], settings rdq.queue)
 returns void
 language plpgsql
@@ -8755,9 +8445,7 @@ begin
 end
 $$;
 
-comment on function rdq._refuse_item(jsonb[], text[], bytea[], text[], rdq.queue) is
-'Raises the error of the first wrong item of submit_many(), and names the item.';
-
+-- Raises the error of the first item that is valid JSON but cannot be converted to jsonb, and names the item.
 create or replace function rdq._refuse_text(tasks text) returns void
 language plpgsql
 as $$
@@ -8777,9 +8465,6 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._refuse_text(text) is
-'Raises the error of the first item that is valid JSON but cannot be converted to jsonb, and names the item.';
 
 -- Submit a row: a trigger that makes a task of each change of a table, with the access of the table's owner.
 --
@@ -8914,6 +8599,7 @@ If the task is refused, the write fails.
 
 Errors: RD001, RD002, RD006, RD007, RD010.';
 
+-- Refuses (RD002) a write whose trigger is declared wrongly.
 create or replace function rdq._refuse_trigger(trigger_name name, relation regclass, problem text) returns void
 language plpgsql
 as $$
@@ -8925,14 +8611,12 @@ begin
 end
 $$;
 
-comment on function rdq._refuse_trigger(name, regclass, text) is 'Refuses (RD002) a write whose trigger is declared wrongly.';
-
+-- Tells whether a type is below FirstNormalObjectId, where to_jsonb() looks for no cast.
 create or replace function rdq._is_built_in(type_id oid) returns boolean
 language sql immutable
 return type_id < 16384;
 
-comment on function rdq._is_built_in(oid) is 'Tells whether a type is below FirstNormalObjectId, where to_jsonb() looks for no cast.';
-
+-- Tells whether a type is a domain over a built-in type but json, or a scalar whose owner has the rights of rdq's owner anyway.
 create or replace function rdq._is_trusted(type_id oid) returns boolean
 language plpgsql stable
 as $$
@@ -8945,9 +8629,8 @@ begin
 end
 $$;
 
-comment on function rdq._is_trusted(oid) is
-'Tells whether a type is a domain over a built-in type but json, or a scalar whose owner has the rights of rdq''s owner anyway.';
-
+-- Does what _to_jsonb() does, for the named columns or else for all. In a locked table, the types in the catalogue are sure to
+-- hold.
 create or replace function rdq._row_to_jsonb(value anyelement, relation oid, names text[], is_locked boolean) returns jsonb
 language plpgsql stable strict
 as $$
@@ -8971,9 +8654,7 @@ begin
 end
 $$;
 
-comment on function rdq._row_to_jsonb(anyelement, oid, text[], boolean) is
-'Does what _to_jsonb() does, for the named columns or else for all. In a locked table, the types in the catalogue are sure to hold.';
-
+-- Does what to_jsonb() does, but gives the text of a scalar whose type is not trusted.
 create or replace function rdq._to_jsonb(value anyelement) returns jsonb
 language plpgsql stable strict
 as $$
@@ -8998,8 +8679,6 @@ begin
   return to_jsonb(array(select rdq._to_jsonb(coalesce(value[i], null)) from generate_subscripts(value, 1) i));
 end
 $$;
-
-comment on function rdq._to_jsonb(anyelement) is 'Does what to_jsonb() does, but gives the text of a scalar whose type is not trusted.';
 
 -- Withdraw: a producer takes back the tasks of a dedupe key. To move or replace a task, it then submits another.
 --
@@ -9065,6 +8744,7 @@ these tasks or withdrawn this key. Above `read committed` it can fail with 40001
 
 Errors: RD001, RD002, RD007, RD010 (the queue is being dropped, or `rdq-runner cluster drain` is moving its tasks).';
 
+-- Refuses a key that no task can have (RD002), and a withdrawal that could miss a task on its way to this node (RD010).
 create or replace function rdq._check_withdrawal(settings rdq.queue, dedupe_key text) returns void
 language plpgsql stable
 as $$
@@ -9081,9 +8761,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_withdrawal(rdq.queue, text) is
-'Refuses a key that no task can have (RD002), and a withdrawal that could miss a task on its way to this node (RD010).';
-
+-- Lets one transaction at a time withdraw a key. So of two that replace a task, the second takes back what the first has submitted.
 create or replace function rdq._await_withdrawals(queue text, key_hash bytea) returns void
 language plpgsql
 -- Runs with the settings of withdraw().
@@ -9098,9 +8776,7 @@ begin
 end
 $$;
 
-comment on function rdq._await_withdrawals(text, bytea) is
-'Lets one transaction at a time withdraw a key. So of two that replace a task, the second takes back what the first has submitted.';
-
+-- Returns the live tasks with a dedupe key, and its letters that block a strict lane.
 create or replace function rdq._tasks_of_key(queue text, dedupe_key text)
 returns table (task_id uuid, is_waiting boolean, is_blocking boolean, lease rdq.lease)
 language sql stable
@@ -9116,8 +8792,8 @@ as $$
     and (select (t.queue, t.dedupe_key) = (_tasks_of_key.queue, _tasks_of_key.dedupe_key) from rdq.task t where t.id = x.task_id)
 $$;
 
-comment on function rdq._tasks_of_key(text, text) is 'Returns the live tasks with a dedupe key, and its letters that block a strict lane.';
-
+-- Locks and returns the tickets that a withdrawal takes. Also returns the leases of the key, and the tasks whose handlers may
+-- be running.
 create or replace function rdq._lock_tasks_of_key(
   queue text, dedupe_key text, out tickets rdq.due[], out letters rdq.dead[], out leases rdq.lease[], out running uuid[]
 )
@@ -9153,9 +8829,7 @@ begin
 end
 $$;
 
-comment on function rdq._lock_tasks_of_key(text, text) is
-'Locks and returns the tickets that a withdrawal takes. Also returns the leases of the key, and the tasks whose handlers may be running.';
-
+-- Deletes or cancels tasks whose tickets the caller has locked, and records that.
 create or replace function rdq._withdraw(tickets rdq.due[], letters rdq.dead[]) returns void
 language plpgsql
 -- Runs with the settings of withdraw().
@@ -9202,8 +8876,7 @@ begin
 end
 $$;
 
-comment on function rdq._withdraw(rdq.due[], rdq.dead[]) is 'Deletes or cancels tasks whose tickets the caller has locked, and records that.';
-
+-- Makes withdrawn dead letters CANCELLED, unless they were deleted, and lets their lanes go on. The caller has locked them.
 create or replace function rdq._cancel_letters(letters rdq.dead[]) returns void
 language plpgsql
 -- Runs with the settings of its callers.
@@ -9220,9 +8893,7 @@ begin
 end
 $$;
 
-comment on function rdq._cancel_letters(rdq.dead[]) is
-'Makes withdrawn dead letters CANCELLED, unless they were deleted, and lets their lanes go on. The caller has locked them.';
-
+-- Lets those lanes go on whose dead head was withdrawn while it ran, and tells whether there was one. It waits for no lock.
 create or replace function rdq._cancel_withdrawn_heads(queue text, lane_ids uuid[]) returns boolean
 language plpgsql
 -- Runs with the settings of claim(). Reads dead_blocking.
@@ -9249,9 +8920,7 @@ begin
 end
 $$;
 
-comment on function rdq._cancel_withdrawn_heads(text, uuid[]) is
-'Lets those lanes go on whose dead head was withdrawn while it ran, and tells whether there was one. It waits for no lock.';
-
+-- Lets a lane go on after its task at seq was withdrawn. seq is null if that task was parked itself, and so held up no other.
 create or replace function rdq._go_on_without(queue text, lane_id uuid, seq bigint) returns void
 language plpgsql
 set enable_seqscan = off
@@ -9295,9 +8964,8 @@ begin
 end
 $$;
 
-comment on function rdq._go_on_without(text, uuid, bigint) is
-'Lets a lane go on after its task at seq was withdrawn. seq is null if that task was parked itself, and so held up no other.';
-
+-- Locks the parked letters of a lane without waiting, and tells whether it has got all. If so, _go_on_without() will not wait
+-- either.
 create or replace function rdq._lock_parked(lane_id uuid) returns boolean
 language plpgsql
 -- Runs with the settings of its callers. Reads dead_blocking.
@@ -9309,9 +8977,7 @@ begin
 end
 $$;
 
-comment on function rdq._lock_parked(uuid) is
-'Locks the parked letters of a lane without waiting, and tells whether it has got all. If so, _go_on_without() will not wait either.';
-
+-- Records the withdrawal of a task, which _is_withdrawn() reads. new_status is null if the task is deleted, or goes on running.
 create or replace function rdq._audit_withdrawal(task_id uuid, life integer, status text, new_status text) returns void
 language plpgsql
 -- Runs with the settings of withdraw().
@@ -9327,15 +8993,12 @@ begin
 end
 $$;
 
-comment on function rdq._audit_withdrawal(uuid, integer, text, text) is
-'Records the withdrawal of a task, which _is_withdrawn() reads. new_status is null if the task is deleted, or goes on running.';
-
+-- Returns how the audit names a dedupe key.
 create or replace function rdq._key_filter(dedupe_key text) returns jsonb
 language sql stable
 return jsonb_build_object('dedupe_key', rdq._clip_message(dedupe_key));
 
-comment on function rdq._key_filter(text) is 'Returns how the audit names a dedupe key.';
-
+-- Returns the rows of the audit that record the withdrawal of a task with this id.
 create or replace function rdq._withdrawals(task_id uuid) returns setof rdq.audit
 language sql stable
 -- Inlined. Reads audit_by_task.
@@ -9343,8 +9006,8 @@ as $$
   select a.* from rdq.audit a where a.task_id = _withdrawals.task_id and (a.action = 'withdraw') is true
 $$;
 
-comment on function rdq._withdrawals(uuid) is 'Returns the rows of the audit that record the withdrawal of a task with this id.';
-
+-- Tells whether a task was withdrawn in this life. It may be live still, if it was running then. A null life is that of its
+-- lease; if that has just ended, any life counts, because a task too many is better than a lost replacement.
 create or replace function rdq._is_withdrawn(task_id uuid, life integer) returns boolean
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -9360,10 +9023,6 @@ begin
 end
 $$;
 
-comment on function rdq._is_withdrawn(uuid, integer) is
-'Tells whether a task was withdrawn in this life. It may be live still, if it was running then. A null life is that of its lease; if
-that has just ended, any life counts, because a task too many is better than a lost replacement.';
-
 -- Low water: where a claim or a reclaim starts to search for the tickets of a queue.
 --
 -- While somebody holds an old snapshot (a dump, a report, a replica), deleted tickets stay in the indexes, and every
@@ -9376,6 +9035,8 @@ that has just ended, any life counts, because a task too many is better than a l
 -- rdq.tick looks for the marks. A queue in which the search is quick has none. Only a clock that was set back could
 -- make a mark wrong, so a mark is valid for a minute, and every minute one search starts from the beginning.
 
+-- Returns for each queue its settings, and the times from which a search may start for tickets without a lane, for
+-- leases, for tickets in lanes and for turns: -infinity if no mark is known.
 create or replace function rdq._low_water_marks(queues text[])
 returns table (
   queue text,
@@ -9403,10 +9064,8 @@ as $$
   where q.queue = any (queues)
 $$;
 
-comment on function rdq._low_water_marks(text[]) is
-'Returns for each queue its settings, and the times from which a search may start for tickets without a lane, for
-leases, for tickets in lanes and for turns: -infinity if no mark is known.';
-
+-- Finds the oldest ticket, lease and turn of each queue, and stores where the next searches may start. Stores
+-- no mark for a queue in which the search takes less time than worth.
 create or replace function rdq._raise_low_water(queues text[], worth interval default '1 millisecond') returns void
 language plpgsql
 set enable_seqscan = off
@@ -9490,10 +9149,8 @@ begin
 end
 $$;
 
-comment on function rdq._raise_low_water(text[], interval) is
-'Finds the oldest ticket, lease and turn of each queue, and stores where the next searches may start. Stores
-no mark for a queue in which the search takes less time than worth.';
-
+-- Returns one row with the earliest times of a queue: of its tickets without a lane, its leases, its tickets in lanes
+-- and its turns. It searches from the marks on, if they are given.
 create or replace function rdq._oldest(queue text, mark rdq.low_water default null)
 returns table (due_at timestamptz, expires_at timestamptz, laned_at timestamptz, turn_at timestamptz)
 language sql stable
@@ -9529,10 +9186,6 @@ as $$
       limit 1
     )
 $$;
-
-comment on function rdq._oldest(text, rdq.low_water) is
-'Returns one row with the earliest times of a queue: of its tickets without a lane, its leases, its tickets in lanes
-and its turns. It searches from the marks on, if they are given.';
 
 -- Claim: a worker takes due tasks, with a lease and a claim token for each.
 --
@@ -9805,6 +9458,8 @@ next one: another session has locked the task, or the queue has reached its `max
 
 Errors: RD001, RD002, RD007.';
 
+-- Returns the queues that the caller named, or all in which it has the capability. Refuses unknown queues (RD001)
+-- and those in which the caller may not act (RD007).
 create or replace function rdq._chosen_queues(queues text[], capability text default 'worker') returns text[]
 language plpgsql
 set enable_seqscan = off
@@ -9843,10 +9498,8 @@ begin
 end
 $$;
 
-comment on function rdq._chosen_queues(text[], text) is
-'Returns the queues that the caller named, or all in which it has the capability. Refuses unknown queues (RD001)
-and those in which the caller may not act (RD007).';
-
+-- Buries the tasks of a claim that got no lease and were not put back: their deadline has passed or their budget is used up.
+-- A dead letter that was out for an extra attempt is as it was.
 create or replace function rdq._bury_unfit(tickets rdq.due[], moment timestamptz) returns void
 language plpgsql
 -- Runs with the settings of claim().
@@ -9864,10 +9517,8 @@ begin
 end
 $$;
 
-comment on function rdq._bury_unfit(rdq.due[], timestamptz) is
-'Buries the tasks of a claim that got no lease and were not put back: their deadline has passed or their budget is used up.
-A dead letter that was out for an extra attempt is as it was.';
-
+-- Returns the queues to claim from. Refuses (RD001, RD002, RD007, RD009) invalid arguments, unknown or forbidden queues,
+-- and a claim that arrives too late.
 create or replace function rdq._check_claim(
   queues text[],
   runner text,
@@ -9895,10 +9546,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_claim(text[], text, integer, interval, text, timestamptz, integer) is
-'Returns the queues to claim from. Refuses (RD001, RD002, RD007, RD009) invalid arguments, unknown or forbidden queues,
-and a claim that arrives too late.';
-
+-- Refuses (RD002) a runner name or code version that cannot be stored.
 create or replace function rdq._check_worker(runner text, code_version text) returns void
 language plpgsql immutable
 as $$
@@ -9916,21 +9564,239 @@ begin
 end
 $$;
 
-comment on function rdq._check_worker(text, text) is
-'Refuses (RD002) a runner name or code version that cannot be stored.';
-
+-- Tells whether a runner name and a code version can be stored; null for a null name.
 create or replace function rdq._is_worker(runner text, code_version text) returns boolean
 language sql immutable
 return length(runner) between 1 and 240 and length(coalesce(code_version, '')) <= 240;
 
-comment on function rdq._is_worker(text, text) is
-'Tells whether a runner name and a code version can be stored; null for a null name.';
+-- Claim ahead: a worker whose handlers are quick takes tasks before it has a slot for them, so that no slot waits for a round trip.
+--
+-- Such a task has an ordinary lease, and nobody knows whether it has started. If its worker dies, it has vanished like any other.
+-- So only a task may wait for which that means no more than a delay: _queue_lets_wait() and _task_may_wait() decide.
+--
+-- No task is overtaken for that. The claim stops at the first task that may not wait, and takes nothing while rdq.claim has other
+-- work: a lane to serve, a lease to take back, or a worker to slow. The worker then runs out of tasks, and calls rdq.claim.
+
+create or replace function rdq.claim_ahead(
+  queues text[],
+  runner text,
+  max_tasks integer,
+  lease interval default null,
+  code_version text default null,
+  not_after timestamptz default null,
+  max_bytes integer default null
+) returns table (
+  task_id uuid,
+  claim_token uuid,
+  queue text,
+  handler text,
+  handler_version text,
+  payload bytea,
+  content_type text,
+  headers jsonb,
+  attempt_no integer,
+  attempt_count integer,
+  redrive_count integer,
+  claimed_at timestamptz,
+  lease_expires_at timestamptz,
+  give_up_at timestamptz,
+  created_at timestamptz,
+  due_at timestamptz,
+  lane text
+)
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  chosen constant text[] collate "C" := rdq._check_claim(queues, runner, max_tasks, lease, code_version, not_after, max_bytes);
+  moment constant timestamptz := clock_timestamp();
+  ready text[] collate "C";
+  needs_claim boolean;
+  portion integer;
+begin
+  -- 1. Find the queues in which tasks are due, and see whether any queue needs rdq.claim.
+  select
+    array_agg(w.queue) filter (where h.has_due),
+    bool_or(h.has_expired or h.has_turn or h.has_due and (h.is_slowed or not rdq._queue_lets_wait(w.settings)))
+  into ready, needs_claim
+  from rdq._low_water_marks(chosen) w
+  cross join lateral (
+    select
+      w.paused_at is null and (
+        select true
+        from rdq.due d
+        where d.queue = w.queue and d.lane_id is null and d.due_at between w.due_from and moment
+        order by d.due_at
+        limit 1
+      ) as has_due,
+      w.paused_at is null and (
+        select true from rdq.turn t where t.queue = w.queue and t.at between w.turns_from and moment order by t.at limit 1
+      ) as has_turn,
+      (
+        select true from rdq.lease l where l.queue = w.queue and l.expires_at between w.expires_from and moment order by l.expires_at limit 1
+      ) as has_expired,
+      (select s.pause from rdq._streak(w.queue, claim_ahead.runner, moment) s) is not null as is_slowed
+    offset 0
+  ) h;
+  if ready is null or needs_claim then
+    return;
+  end if;
+  portion := (max_tasks + cardinality(ready) - 1) / cardinality(ready);
+
+  return query
+  -- 2. Lock and judge an even portion of each queue's tickets, by due_by_time from the low water on. Other claims pass a locked
+  -- task, and a submit cannot join it. So the window ends the scan one ticket behind the first task that may not wait.
+  with judged as materialized (
+    select d.*, w.queue, coalesce(claim_ahead.lease, (w.settings).lease) as lease
+    from (select w.* from rdq._low_water_marks(ready) w order by random()) w
+    cross join lateral (
+      select d.*, row_number() over earlier as place, count(*) filter (where not d.may_wait) over earlier as earlier_stops
+      from (
+        select d.ticket, d.task_id, d.due_at, t.*
+        from (
+          select due.ctid as ticket, due.task_id, due.due_at, due.life, due.give_up_at, due.has_history
+          from rdq.due
+          where due.queue = w.queue and due.lane_id is null and due.due_at between w.due_from and moment
+          order by due.due_at
+          limit portion
+          for update skip locked
+        ) d
+        cross join lateral rdq._task_ahead(d.task_id, d.life, d.give_up_at, d.has_history, (w.settings).max_attempts) t
+        offset 0
+      ) d
+      window earlier as (rows between unbounded preceding and 1 preceding)
+    ) d
+    where d.earlier_stops < 1
+    limit max_tasks
+  ),
+  -- 3. Go through the queues in turn, up to the first task that may not wait or does not fit.
+  fitting as materialized (
+    select j.*
+    from (
+      select j.*, bool_and(j.may_wait) over so_far as all_may_wait, sum(j.bytes) over so_far as all_bytes
+      from judged j
+      window so_far as (order by j.place, j.may_wait rows unbounded preceding)
+    ) j
+    where j.all_may_wait and (j.all_bytes > max_bytes) is not true
+  ),
+  -- 4. Replace their tickets by leases. The other tickets stay as they are. Only a ticket that was deleted here counts, and
+  -- "is true" makes the planner check that in a hash table.
+  deleted as (
+    delete from rdq.due d where d.ctid = any (array(select f.ticket from fitting f)) returning d.task_id
+  ),
+  taken as materialized (
+    -- The clock is read once, after the locks. The call may have waited for a table, and low_water.sql relies on that order.
+    select f.*, gen_random_uuid() as claim_token, (select clock_timestamp()) as claimed_at
+    from fitting f
+    where (f.task_id in (select d.task_id from deleted d)) is true
+  ),
+  written as (
+    insert into rdq.lease (task_id, claim_token, queue, life, runner, code_version, claimed_at, expires_at, attempt_no, has_key)
+    select
+      t.task_id, t.claim_token, t.queue, 0, claim_ahead.runner, claim_ahead.code_version, t.claimed_at, t.claimed_at + t.lease,
+      t.next_no, false
+    from taken t
+  )
+  select
+    t.task_id, t.claim_token, t.queue, t.handler, t.handler_version, t.payload, rdq._content_type(t.content_type),
+    coalesce(t.headers, '{}'), t.next_no, t.runs::integer + 1, 0, t.claimed_at, t.claimed_at + t.lease, null::timestamptz,
+    t.created_at, t.due_at, null::text
+  from taken t;
+end
+$$;
+
+comment on function rdq.claim_ahead(text[], text, integer, interval, text, timestamptz, integer) is
+'Claims tasks that may wait in a worker for a moment before they start. The arguments and the result are those of
+`rdq.claim`, but `max_bytes` also counts the headers, and limits even a single task.
+
+It returns only tasks that a crash of the worker would merely delay. Such a task
+
+- has no lane, deadline or dedupe key, and was never redriven, resent by recovery or released
+- has at least three attempts left, and its last one did not end with an expired lease
+- is in a queue without `max_running`, whose `vanish_limit` is at least 3, and whose `ambiguous_attempts` and
+  `max_releases` are at least 2
+
+It stops at the first due task that is different. It returns nothing while one of the queues has a lane that is ready or
+a lease that has expired, or while the worker is slowed. So if it returns less than you asked for, call `rdq.claim`
+when a slot is free.
+
+Renew the leases of waiting tasks like any other. Release a task that you cannot start within a second or so, or
+whose queue is paused: the channel `rdq_pause` announces the name of such a queue.
+
+Errors: RD001, RD002, RD007, RD009, 55P03.';
+
+-- Returns one row with what a worker needs of the task of a ticket, its size, and whether it may wait. max_attempts is that of
+-- its queue.
+create or replace function rdq._task_ahead(task_id uuid, life integer, give_up_at timestamptz, has_history boolean, max_attempts integer)
+returns table (
+  handler text, handler_version text, payload bytea, content_type text, headers jsonb, created_at timestamptz, next_no integer,
+  runs bigint, bytes integer, may_wait boolean
+)
+language sql stable
+-- Inlined into claim_ahead().
+as $$
+  select
+    t.handler, t.handler_version, t.payload, t.content_type, t.headers, t.created_at, h.next_no, h.runs,
+    octet_length(t.payload) + coalesce(octet_length(t.headers::text), 0),
+    -- A task that was deleted by hand has no handler.
+    t.handler is not null and rdq._task_may_wait(
+      has_deadline => _task_ahead.give_up_at is not null,
+      has_key => t.dedupe_key is not null,
+      is_redriven => _task_ahead.life > 0
+        or has_history and (select true from rdq.redriven r where r.task_id = _task_ahead.task_id limit 1) is not null,
+      attempts_left => coalesce(t.max_attempts, _task_ahead.max_attempts) - h.runs,
+      releases => h.releases,
+      vanished => h.vanished
+    ) is true
+  from (select h.next_no, h.runs, h.releases, h.vanished from rdq._tally(task_id, life, has_history) h offset 0) h
+  left join (
+    select t.handler, t.handler_version, t.payload, t.content_type, t.headers, t.max_attempts, t.created_at, t.dedupe_key
+    from rdq.task t
+    where t.id = _task_ahead.task_id
+    limit 1
+  ) t on true
+$$;
+
+-- Tells whether the settings of a queue let its tasks wait in a worker.
+create or replace function rdq._queue_lets_wait(settings rdq.queue) returns boolean
+language sql immutable
+-- A task that waits would take the place of one that runs.
+return settings.max_running is null
+  -- One expired lease makes no task a suspect (suspect.sql).
+  and settings.vanish_limit >= 3
+  -- Here, no attempt may be in doubt that need not be.
+  and settings.ambiguous_attempts >= 2
+  -- A task that is given back still has a free release for a shutdown.
+  and settings.max_releases >= 2;
+
+-- Tells whether a task without a lane may wait in a worker. attempts_left includes the one that it is claimed for.
+create or replace function rdq._task_may_wait(
+  has_deadline boolean, has_key boolean, is_redriven boolean, attempts_left bigint, releases bigint, vanished bigint
+) returns boolean
+language sql immutable
+-- The deadline could pass while it waits, or while its lease runs out.
+return not has_deadline
+  -- A submit could no longer join it, nor a producer withdraw it.
+  and not has_key
+  -- A slow start and recovery judge by how their tasks end, and how soon.
+  and not is_redriven
+  -- After an expired lease it has two left, and so is no suspect.
+  and attempts_left >= 3
+  -- It is given back at most once, and never vanishes twice in a row without having started.
+  and releases = 0 and vanished = 0;
 
 -- Take: chooses the tickets of a claim, and deletes them. Tickets that another transaction has locked are skipped.
 --
 -- A claim is shared evenly between its queues, and in each queue between the lanes and the tasks that have none. These
 -- functions run with the settings of claim().
 
+-- Deletes and returns at most max_tasks due tickets that have no lane. Starts the search in each queue at its due_from.
 create or replace function rdq._take_due(queues text[], due_froms timestamptz[], max_tasks integer) returns rdq.due[]
 language plpgsql
 as $$
@@ -9976,9 +9842,7 @@ begin
 end
 $$;
 
-comment on function rdq._take_due(text[], timestamptz[], integer) is
-'Deletes and returns at most max_tasks due tickets that have no lane. Starts the search in each queue at its due_from.';
-
+-- Deletes and returns at most max_tasks due tickets of the queues, within the limits of queues and lanes.
 create or replace function rdq._take_fairly(queues text[], max_tasks integer) returns rdq.due[]
 language plpgsql
 as $$
@@ -10037,9 +9901,7 @@ begin
 end
 $$;
 
-comment on function rdq._take_fairly(text[], integer) is
-'Deletes and returns at most max_tasks due tickets of the queues, within the limits of queues and lanes.';
-
+-- Does what _take_fairly() does, but takes several tickets only if their payloads together have at most max_bytes.
 create or replace function rdq._take_within(queues text[], max_tasks integer, max_bytes integer) returns rdq.due[]
 language plpgsql
 as $$
@@ -10073,9 +9935,6 @@ begin
 end
 $$;
 
-comment on function rdq._take_within(text[], integer, integer) is
-'Does what _take_fairly() does, but takes several tickets only if their payloads together have at most max_bytes.';
-
 -- Apart: a claim puts back a task that must not start beside one that runs. There are two such rules:
 --
 --   one task of a dedupe key at a time   here
@@ -10084,6 +9943,8 @@ comment on function rdq._take_within(text[], integer, integer) is
 -- The task gets a new ticket and is due again half a second later; one of many suspects waits longer. That is no attempt,
 -- and needs nobody to wake it. These functions run with the settings of claim().
 
+-- Returns those tasks of a claim that must not start now on this worker. It writes their new tickets, or leaves them to
+-- _bury_unfit(). Each of them has vanished at its last attempt or has a dedupe key: the claim relies on that.
 create or replace function rdq._keep_apart(tickets rdq.due[], runner text, queues text[], moment timestamptz) returns uuid[]
 language plpgsql
 as $$
@@ -10164,10 +10025,7 @@ begin
 end
 $$;
 
-comment on function rdq._keep_apart(rdq.due[], text, text[], timestamptz) is
-'Returns those tasks of a claim that must not start now on this worker. It writes their new tickets, or leaves them to _bury_unfit().
-Each of them has vanished at its last attempt or has a dedupe key: the claim relies on that.';
-
+-- Keeps the holders of a key that this claim has not taken waiting until it commits. Returns false if one runs, or is being taken.
 create or replace function rdq._lock_other_holders(ticket rdq.due, key_hash bytea) returns boolean
 language plpgsql
 as $$
@@ -10197,9 +10055,7 @@ begin
 end
 $$;
 
-comment on function rdq._lock_other_holders(rdq.due, bytea) is
-'Keeps the holders of a key that this claim has not taken waiting until it commits. Returns false if one runs, or is being taken.';
-
+-- Returns a task with the dedupe key of this one whose handler outlives its attempt. Under "waiting", that may be the task itself.
 create or replace function rdq._stopping_with_key(task_id uuid) returns uuid
 language plpgsql stable
 as $$
@@ -10215,9 +10071,6 @@ begin
 end
 $$;
 
-comment on function rdq._stopping_with_key(uuid) is
-'Returns a task with the dedupe key of this one whose handler outlives its attempt. Under "waiting", that may be the task itself.';
-
 -- Suspects: a task that kills its worker takes all other tasks of that worker with it. Only the culprit may die of that.
 --
 -- Most crashes are nobody's fault, so tasks that have vanished first come back as usual. A task becomes a suspect when its
@@ -10232,6 +10085,7 @@ comment on function rdq._stopping_with_key(uuid) is
 -- The findings are in the detail of the attempt, where people and the next claim read them. A worker is known by its name.
 -- Two claims under one name may each start a suspect; if these vanish, neither is blamed.
 
+-- Returns the findings about those tasks whose expired lease makes them suspects, or ends them. The caller has taken the leases.
 create or replace function rdq._suspicions(leases rdq.lease[])
 returns table (task_id uuid, findings jsonb)
 language plpgsql
@@ -10259,7 +10113,10 @@ begin
     where q.vanish_limit > 1 and b.attempts_left > 0 and (h.vanished + 2 >= q.vanish_limit or b.attempts_left = 1)
   ),
   crash as materialized (
-    select s.runner, c.tasks, c.repeaters
+    -- No more tasks ran together than the worker has slots; the others were claimed ahead, or not reported yet. One of them
+    -- still counts, because nobody knows which one ran.
+    select s.runner, c.repeaters,
+      least(c.tasks, (select greatest(r.concurrency, 2) from rdq.runner r where r.runner = s.runner and r.concurrency > 0)) as tasks
     from (select s.runner, min(s.claimed_at) as began_at, max(s.expires_at) as ended_at from suspect s group by s.runner) s
     cross join lateral rdq._company(s.runner, s.began_at, s.ended_at, leases) c
   )
@@ -10269,9 +10126,8 @@ begin
 end
 $$;
 
-comment on function rdq._suspicions(rdq.lease[]) is
-'Returns the findings about those tasks whose expired lease makes them suspects, or ends them. The caller has taken the leases.';
-
+-- Decides whether a task is the culprit or a suspect, and returns that for the detail of its attempt. vanished includes this
+-- attempt, and before is the detail of the one before it. other_repeaters are those of the others that had vanished before.
 create or replace function rdq._crash_verdict(vanished bigint, vanish_limit integer, others bigint, other_repeaters bigint, before jsonb)
 returns jsonb
 language sql immutable parallel safe
@@ -10289,10 +10145,7 @@ return case
   )
 end;
 
-comment on function rdq._crash_verdict(bigint, integer, bigint, bigint, jsonb) is
-'Decides whether a task is the culprit or a suspect, and returns that for the detail of its attempt. vanished includes this
-attempt, and before is the detail of the one before it. other_repeaters are those of the others that had vanished before.';
-
+-- Counts the tasks that a worker has held between two times and not reported, and those of them that had vanished before.
 create or replace function rdq._company(runner text, began_at timestamptz, ended_at timestamptz, taken rdq.lease[])
 returns table (tasks bigint, repeaters bigint)
 language sql stable
@@ -10312,9 +10165,7 @@ as $$
   where c.started_at <= ended_at
 $$;
 
-comment on function rdq._company(text, timestamptz, timestamptz, rdq.lease[]) is
-'Counts the tasks that a worker has held between two times and not reported, and those of them that had vanished before.';
-
+-- Returns the leases of a worker, in all queues.
 create or replace function rdq._worker_leases(runner text) returns setof rdq.lease
 language sql stable
 -- Inlined into its callers. Reads lease_by_expiry in each queue, without the messages that are at a broker.
@@ -10330,8 +10181,8 @@ as $$
   ) l
 $$;
 
-comment on function rdq._worker_leases(text) is 'Returns the leases of a worker, in all queues.';
-
+-- Returns a row if the attempt before this one, in the same life, ended with an expired lease. If that made the task a
+-- suspect, most says how many such tasks may share its worker.
 create or replace function rdq._vanished_before(task_id uuid, life integer, attempt_no integer) returns table (detail jsonb, most integer)
 language sql stable
 -- Inlined into its callers. An imported attempt may have any detail.
@@ -10343,10 +10194,7 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._vanished_before(uuid, integer, integer) is
-'Returns a row if the attempt before this one, in the same life, ended with an expired lease. If that made the task a
-suspect, most says how many such tasks may share its worker.';
-
+-- Returns those tasks of a claim with which the worker would have more tasks that have vanished than a suspect among them allows.
 create or replace function rdq._beside_suspects(tickets rdq.due[], runner text) returns uuid[]
 language plpgsql
 -- Runs with the settings of claim().
@@ -10388,9 +10236,6 @@ begin
   return blocked;
 end
 $$;
-
-comment on function rdq._beside_suspects(rdq.due[], text) is
-'Returns those tasks of a claim with which the worker would have more tasks that have vanished than a suspect among them allows.';
 
 -- Runners: the settings that a runner reads, and what it tells others about itself.
 --
@@ -10597,14 +10442,12 @@ select r.seen_at > clock_timestamp() - interval '30 seconds' as alive, r.* from 
 
 comment on view rdq._runner is 'Every runner, and whether it is alive: seen in the last 30 seconds.';
 
+-- Tells whether the caller may change an entry of rdq.runner: its role wrote the entry, or the runner has not been
+-- seen for 30 seconds.
 create or replace function rdq._may_change_runner(runner rdq.runner) returns boolean
 language sql stable
 return rdq._is_owner() or runner.role is not distinct from rdq._caller()::text collate "C"
   or runner.seen_at < clock_timestamp() - interval '30 seconds';
-
-comment on function rdq._may_change_runner(rdq.runner) is
-'Tells whether the caller may change an entry of rdq.runner: its role wrote the entry, or the runner has not been
-seen for 30 seconds.';
 
 -- Streaks: a runner that fails where others do not is slowed. Failing is fast, so it would otherwise take most tasks.
 --
@@ -10618,6 +10461,7 @@ seen for 30 seconds.';
 -- This concerns only runners that are alive in rdq.runner. A success writes nothing here: it is found in the history. Rows
 -- of rdq.streak are replaced and never updated, so that no report or claim waits for another.
 
+-- Adds attempts that have failed to the streaks of their runners, and slows a runner that fails where another does not.
 create or replace function rdq._count_failures(leases rdq.lease[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -10666,9 +10510,8 @@ begin
 end
 $$;
 
-comment on function rdq._count_failures(rdq.lease[]) is
-'Adds attempts that have failed to the streaks of their runners, and slows a runner that fails where another does not.';
-
+-- Looks for another live runner of a queue that has no streak there, and returns null if there is none. The proof that it works
+-- is a success within the last minute, whose time it returns; or an attempt that began then and has not ended: -infinity.
 create or replace function rdq._peer_healthy_at(queue text, runner text, moment timestamptz, needs_proof boolean) returns timestamptz
 language plpgsql
 -- Runs with the settings of _count_failures().
@@ -10699,10 +10542,7 @@ begin
 end
 $$;
 
-comment on function rdq._peer_healthy_at(text, text, timestamptz, boolean) is
-'Looks for another live runner of a queue that has no streak there, and returns null if there is none. The proof that it works
-is a success within the last minute, whose time it returns; or an attempt that began then and has not ended: -infinity.';
-
+-- Returns the queues in which a slowed runner gets no task now, and whether there is one in which it may try a single task.
 create or replace function rdq._slowed(queues text[], runner text, out closed text[], out has_probe boolean)
 language plpgsql
 -- Runs with the settings of claim().
@@ -10727,9 +10567,7 @@ begin
 end
 $$;
 
-comment on function rdq._slowed(text[], text) is
-'Returns the queues in which a slowed runner gets no task now, and whether there is one in which it may try a single task.';
-
+-- Returns the streak of a runner in a queue, unless its last failure was two minutes ago. It may have succeeded since.
 create or replace function rdq._streak(queue text, runner text, moment timestamptz) returns setof rdq.streak
 language sql stable
 -- Inlined into its callers. Reads one entry of streak_pkey. The upper bound is for a clock that was set back.
@@ -10742,9 +10580,7 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._streak(text, text, timestamptz) is
-'Returns the streak of a runner in a queue, unless its last failure was two minutes ago. It may have succeeded since.';
-
+-- Returns the last successes of a queue since a time, at most 1,000.
 create or replace function rdq._latest_successes(queue text, since timestamptz) returns table (runner text, finished_at timestamptz)
 language sql stable
 -- Inlined into its callers. Reads attempt_by_success from its upper end.
@@ -10756,8 +10592,7 @@ as $$
   limit 1000
 $$;
 
-comment on function rdq._latest_successes(text, timestamptz) is 'Returns the last successes of a queue since a time, at most 1,000.';
-
+-- Tells whether one of _latest_successes() is that of a runner.
 create or replace function rdq._has_succeeded(queue text, runner text, since timestamptz) returns boolean
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -10767,8 +10602,7 @@ begin
 end
 $$;
 
-comment on function rdq._has_succeeded(text, text, timestamptz) is 'Tells whether one of _latest_successes() is that of a runner.';
-
+-- Deletes the row of a streak.
 create or replace function rdq._end_streak(streak rdq.streak) returns void
 language plpgsql
 -- Runs with the settings of its callers.
@@ -10789,8 +10623,7 @@ begin
 end
 $$;
 
-comment on function rdq._end_streak(rdq.streak) is 'Deletes the row of a streak.';
-
+-- Deletes the streaks that no longer count.
 create or replace function rdq._forget_streaks(queues text[]) returns void
 language plpgsql
 as $$
@@ -10801,8 +10634,6 @@ begin
   ));
 end
 $$;
-
-comment on function rdq._forget_streaks(text[]) is 'Deletes the streaks that no longer count.';
 
 -- Claim requests: a claim with a request_id can be repeated by a worker that did not get the answer.
 --
@@ -10842,6 +10673,7 @@ If the claim has been replayed, it does nothing, because the worker may have rec
 
 Errors: RD002, RD007, 55P03.';
 
+-- Returns the key of a request of the calling role. Refuses (RD002) an invalid runner or request_id.
 create or replace function rdq._request_key(runner text, request_id text) returns bytea
 language plpgsql stable
 as $$
@@ -10857,9 +10689,7 @@ begin
 end
 $$;
 
-comment on function rdq._request_key(text, text) is
-'Returns the key of a request of the calling role. Refuses (RD002) an invalid runner or request_id.';
-
+-- Waits up to a second for a concurrent claim with the same key, so that its answer can be replayed.
 create or replace function rdq._await_request(key bytea) returns void
 language plpgsql
 set lock_timeout = '1s'
@@ -10873,9 +10703,7 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._await_request(bytea) is
-'Waits up to a second for a concurrent claim with the same key, so that its answer can be replayed.';
-
+-- Returns the leases of a claim that still exist, even if they have expired.
 create or replace function rdq._leases_of(request rdq.claim_request)
 returns table (lease rdq.lease, due_at timestamptz)
 language sql stable
@@ -10886,15 +10714,13 @@ as $$
   cross join lateral (select l as lease from rdq.lease l where l.task_id = g.task_id and l.claim_token = g.claim_token limit 1) l
 $$;
 
-comment on function rdq._leases_of(rdq.claim_request) is 'Returns the leases of a claim that still exist, even if they have expired.';
-
+-- Tells whether a lease has not expired, and the caller may still work in its queue.
 create or replace function rdq._may_replay(lease rdq.lease) returns boolean
 language sql volatile
 return lease.expires_at > clock_timestamp() and rdq._permitted(lease.queue, rdq._queue_patterns('worker'));
 
-comment on function rdq._may_replay(rdq.lease) is
-'Tells whether a lease has not expired, and the caller may still work in its queue.';
-
+-- Returns the tasks of an earlier claim that the caller still holds, as claim() does. If there are any, the claim can no
+-- longer be abandoned.
 create or replace function rdq._replay_claim(key bytea)
 returns table (
   task_id uuid, claim_token uuid, queue text, handler text, handler_version text, payload bytea, content_type text,
@@ -10929,10 +10755,7 @@ begin
 end
 $$;
 
-comment on function rdq._replay_claim(bytea) is
-'Returns the tasks of an earlier claim that the caller still holds, as claim() does. If there are any, the claim can no
-longer be abandoned.';
-
+-- Records the leases that a claim has written for these tickets. Refuses (40001) the second of two concurrent claims.
 create or replace function rdq._remember_claim(key bytea, tickets rdq.due[]) returns void
 language plpgsql
 -- Runs with the settings of claim().
@@ -10953,9 +10776,7 @@ begin
 end
 $$;
 
-comment on function rdq._remember_claim(bytea, rdq.due[]) is
-'Records the leases that a claim has written for these tickets. Refuses (40001) the second of two concurrent claims.';
-
+-- Deletes the requests whose leases have all ended. Looks at each request once a minute.
 create or replace function rdq._forget_claims(most integer, queues text[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -10987,9 +10808,6 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._forget_claims(integer, text[]) is
-'Deletes the requests whose leases have all ended. Looks at each request once a minute.';
 
 -- Report: a worker says how its attempts ended.
 --
@@ -11100,6 +10918,10 @@ repeats. Two more keys may be true:
 - `hold_lane`: the whole lane of the task waits for `retry_after`
 - `still_running`: the handler could not be stopped, as after a timeout. It counts for limits and strict order until
   you report or release the claim once more, or the lease ends.
+
+To send a stack only once, give the array `[n, failure]`. This failure has no `stack`. It gets that of the earlier object
+`failures[n]`, in which its own `message` replaces each occurrence of that one''s. Such a stack may have 60 KiB with either
+message, and all of them together 16 MiB.
 
 Without a `class`, `chains` may give the facts that decide it. It has an array for each error that came together, with the
 error and its causes, outermost first, each as `{"type", "class", "status", "unsent"}`. Beside an HTTP `status`, give the
@@ -11221,6 +11043,8 @@ seconds for that transaction, and so hold up the claims of your connection.
 
 Errors: RD007, 55P03.';
 
+-- Records how attempts ended, for complete(), report() and exchange(). Returns an answer for each, in their order; or null if
+-- there are no failures, and no report was stale.
 create or replace function rdq._report(task_ids uuid[], claim_tokens uuid[], failures jsonb[]) returns rdq._answer[]
 language plpgsql
 set enable_nestloop = off
@@ -11244,7 +11068,7 @@ begin
     perform rdq._require_anywhere('worker');
   end if;
   if failures is not null then
-    failures := rdq._checked_failures(failures, cardinality(task_ids));
+    failures := rdq._resolve_stacks(rdq._checked_failures(failures, cardinality(task_ids)), are_submitted => false);
   end if;
 
   -- 1. Delete the leases. Where every pair of id and token has found its lease, the pairs need no check.
@@ -11314,10 +11138,8 @@ begin
 end
 $$;
 
-comment on function rdq._report(uuid[], uuid[], jsonb[]) is
-'Records how attempts ended, for complete(), report() and exchange(). Returns an answer for each, in their order; or null if
-there are no failures, and no report was stale.';
-
+-- Returns the failures of a report of so many tasks, counted from 1 and with long texts cut; perhaps null if all attempts
+-- have succeeded. Refuses (RD002) another number of them.
 create or replace function rdq._checked_failures(failures jsonb[], tasks integer) returns jsonb[]
 language plpgsql
 as $$
@@ -11335,10 +11157,7 @@ begin
 end
 $$;
 
-comment on function rdq._checked_failures(jsonb[], integer) is
-'Returns the failures of a report of so many tasks, counted from 1 and with long texts cut; perhaps null if all attempts
-have succeeded. Refuses (RD002) another number of them.';
-
+-- Refuses (RD002) arrays of task ids and claim tokens that do not form pairs.
 create or replace function rdq._check_claims(task_ids uuid[], claim_tokens uuid[]) returns void
 language plpgsql immutable
 as $$
@@ -11358,9 +11177,8 @@ begin
 end
 $$;
 
-comment on function rdq._check_claims(uuid[], uuid[]) is
-'Refuses (RD002) arrays of task ids and claim tokens that do not form pairs.';
-
+-- Records late reports on the attempts that were ended without their worker. Such a report means that the work was
+-- probably done twice. Only the first late report of an attempt is kept.
 create or replace function rdq._note_late(task_ids uuid[], claim_tokens uuid[], outcomes text[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -11393,10 +11211,6 @@ begin
   perform rdq._await_standby();
 end
 $$;
-
-comment on function rdq._note_late(uuid[], uuid[], text[]) is
-'Records late reports on the attempts that were ended without their worker. Such a report means that the work was
-probably done twice. Only the first late report of an attempt is kept.';
 
 -- Heartbeat: a worker renews its leases, and learns which it has lost. It never waits for a lock.
 
@@ -11458,13 +11272,12 @@ them when their handlers have ended. Until then, a heartbeat keeps the slot of a
 
 Errors: RD002.';
 
+-- Tells whether a lease has a permitted length. Null is permitted, and stands for the queue's setting.
 create or replace function rdq._is_lease(lease interval) returns boolean
 language sql immutable
 return lease is null or extract(epoch from lease) between 0.1 and 2592000;
 
-comment on function rdq._is_lease(interval) is
-'Tells whether a lease has a permitted length. Null is permitted, and stands for the queue''s setting.';
-
+-- Refuses (RD002) a lease that is too short or too long.
 create or replace function rdq._check_lease(lease interval) returns void
 language plpgsql immutable
 as $$
@@ -11476,8 +11289,6 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._check_lease(interval) is 'Refuses (RD002) a lease that is too short or too long.';
 
 -- Edited: tells a worker whether a payload that it cannot read comes from a producer, or from a person.
 
@@ -11649,6 +11460,7 @@ more than 20 seconds from the first call that has spared it.
 
 Errors: RD001, RD002, RD007.';
 
+-- Does the work of reclaim(), without checking the arguments.
 create or replace function rdq._reclaim(max_tasks integer, queues text[], spare interval default null)
 returns table (task_id uuid, status text)
 language plpgsql
@@ -11731,9 +11543,7 @@ begin
 end
 $$;
 
-comment on function rdq._reclaim(integer, text[], interval) is
-'Does the work of reclaim(), without checking the arguments.';
-
+-- Starts the grace of the leases that a reclaim spares for the first time.
 create or replace function rdq._note_spared(queues text[], ended_by timestamptz, claimed_from timestamptz, moment timestamptz)
 returns void
 language plpgsql
@@ -11757,9 +11567,7 @@ begin
 end
 $$;
 
-comment on function rdq._note_spared(text[], timestamptz, timestamptz, timestamptz) is
-'Starts the grace of the leases that a reclaim spares for the first time.';
-
+-- Deletes the rows of rdq.spared whose leases have all been renewed or taken.
 create or replace function rdq._forget_spared(queues text[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -11783,16 +11591,13 @@ begin
 end
 $$;
 
-comment on function rdq._forget_spared(text[]) is 'Deletes the rows of rdq.spared whose leases have all been renewed or taken.';
-
+-- Returns for how long after a start of the server the leases from before the start are not reclaimed.
 create or replace function rdq._restart_grace() returns interval
 language sql immutable
 -- A runner that has lost the database tries again at least every five seconds, and then reports what has ended.
 return interval '15 seconds';
 
-comment on function rdq._restart_grace() is
-'Returns for how long after a start of the server the leases from before the start are not reclaimed.';
-
+-- Records that these leases have expired, and retries or buries their tasks. The caller has taken the leases.
 create or replace function rdq._expire(leases rdq.lease[], moment timestamptz) returns table (task_id uuid, status text)
 language plpgsql
 as $$
@@ -11812,9 +11617,6 @@ begin
   return query select c.task_id, c.status from rdq._conclude(endings, failures) c;
 end
 $$;
-
-comment on function rdq._expire(rdq.lease[], timestamptz) is
-'Records that these leases have expired, and retries or buries their tasks. The caller has taken the leases.';
 
 -- Endpoints: handlers that are HTTP or gRPC callbacks.
 --
@@ -11965,12 +11767,12 @@ comment on function rdq.callbacks(text[]) is
 'Returns the HTTP endpoints of the queues, as `rdq.callbacks_by_protocol` does. A runner that knows only HTTP thus releases
 the tasks of other endpoints, instead of failing them. Errors: RD001, RD002, RD007.';
 
+-- Returns the protocol of an endpoint: http or grpc.
 create or replace function rdq._protocol(url text) returns text
 language sql immutable
 return case when url collate "C" ~ '^grpcs?:' then 'grpc' else 'http' end;
 
-comment on function rdq._protocol(text) is 'Returns the protocol of an endpoint: http or grpc.';
-
+-- Returns an endpoint for the audit, with the names of its header fields but without their values; null for null.
 create or replace function rdq._audited_endpoint(endpoint rdq.endpoint, was rdq.endpoint default null) returns jsonb
 language sql immutable
 set intervalstyle = 'postgres'
@@ -11984,9 +11786,7 @@ return case when endpoint.queue is not null then to_jsonb(endpoint) || jsonb_bui
   from jsonb_each_text(endpoint.headers) as field (name, value)
 )) end;
 
-comment on function rdq._audited_endpoint(rdq.endpoint, rdq.endpoint) is
-'Returns an endpoint for the audit, with the names of its header fields but without their values; null for null.';
-
+-- Refuses (RD002) an endpoint with an invalid URL, timeout, header, secret or rule.
 create or replace function rdq._check_endpoint(url text, timeout interval, headers jsonb, secret text, response_rules jsonb)
 returns void
 language plpgsql immutable
@@ -12043,9 +11843,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_endpoint(text, interval, jsonb, text, jsonb) is
-'Refuses (RD002) an endpoint with an invalid URL, timeout, header, secret or rule.';
-
+-- Tells whether a value is an object of header fields that an endpoint may have.
 create or replace function rdq._are_header_fields(headers jsonb) returns boolean
 language sql immutable
 -- Names are tokens (RFC 9110, section 5.6.2); values are visible ASCII characters, spaces and tabs (section 5.5).
@@ -12058,9 +11856,7 @@ return coalesce(pg_column_size(headers) <= 65536 and jsonb_typeof(headers) = 'ob
     or lower(field.name collate "C") ~ '^(content-type|content-length|host|idempotency-key|transfer-encoding|connection|webhook-.*|rdq-.*)$'
 ), false);
 
-comment on function rdq._are_header_fields(jsonb) is
-'Tells whether a value is an object of header fields that an endpoint may have.';
-
+-- Tells whether a value is a valid array of response rules.
 create or replace function rdq._are_response_rules(rules jsonb) returns boolean
 language sql immutable
 return coalesce(pg_column_size(rules) <= 16384 and jsonb_typeof(rules) = 'array' and not exists (
@@ -12073,8 +11869,6 @@ return coalesce(pg_column_size(rules) <= 16384 and jsonb_typeof(rules) = 'array'
     or coalesce(rule.content ->> 'class', '') not in ('SUCCEEDED', 'TRANSIENT', 'PERMANENT', 'AMBIGUOUS')
     or rule.content - '{status,class}'::text[] <> '{}'
 ), false);
-
-comment on function rdq._are_response_rules(jsonb) is 'Tells whether a value is a valid array of response rules.';
 
 -- Redelivery: what a worker must know when it sends a task to a receiver that may have seen it before.
 --
@@ -12117,6 +11911,7 @@ can skip the call if `attempt_no` is 1 and `redrive_count` is 0.
   payload that was submitted gets the id back.
 - `in_doubt`: a recent attempt had an unknown outcome, so the service may still be working on it';
 
+-- Gives a task the key for the payload that is about to replace its own. The caller has taken its ticket.
 create or replace function rdq._renew_idempotency_key(task rdq.task, payload bytea) returns void
 language plpgsql
 as $$
@@ -12129,14 +11924,12 @@ begin
 end
 $$;
 
-comment on function rdq._renew_idempotency_key(rdq.task, bytea) is
-'Gives a task the key for the payload that is about to replace its own. The caller has taken its ticket.';
-
 -- Undoing an edit: gives a task the payload that the audit has kept.
 --
 -- A revert does that, and so does the report of an intake that cannot encode an edit. Nothing was sent then, and patches add up, so the
 -- edit would spoil its own correction. The task dies in the same transaction, so the old payload is never sent in its place.
 
+-- Undoes the edit of a payload. The caller has taken the task's ticket.
 create or replace function rdq._restore_payload(edit rdq.audit, reason text) returns void
 language plpgsql
 -- Runs with the settings of its callers.
@@ -12151,8 +11944,7 @@ begin
 end
 $$;
 
-comment on function rdq._restore_payload(rdq.audit, text) is 'Undoes the edit of a payload. The caller has taken the task''s ticket.';
-
+-- Undoes the edit that made the payload of a letter which has just died of DoesNotFit.
 create or replace function rdq._undo_misfit(task_id uuid) returns void
 language plpgsql
 -- Runs with the settings of _conclude().
@@ -12180,10 +11972,9 @@ begin
 end
 $$;
 
-comment on function rdq._undo_misfit(uuid) is 'Undoes the edit that made the payload of a letter which has just died of DoesNotFit.';
-
 -- Ahead: due times that were computed while the database's clock was ahead. upkeep/clock.sql finds all such times in a queue.
 
+-- Returns when a ticket was written, if that is after future. Returns null otherwise, and if it waits only for its run_at.
 create or replace function rdq._scheduled_ahead(ticket rdq.due, future timestamptz) returns timestamptz
 language plpgsql stable
 set enable_seqscan = off
@@ -12222,9 +12013,7 @@ begin
 end
 $$;
 
-comment on function rdq._scheduled_ahead(rdq.due, timestamptz) is
-'Returns when a ticket was written, if that is after future. Returns null otherwise, and if it waits only for its run_at.';
-
+-- Makes tasks that were scheduled in the future due now, or at their run_at, and returns their tickets. Skips locked ones.
 create or replace function rdq._correct_due_times(task_ids uuid[]) returns rdq._ticket[]
 language plpgsql
 set enable_seqscan = off
@@ -12256,9 +12045,6 @@ begin
   return coalesce(tickets, '{}');
 end
 $$;
-
-comment on function rdq._correct_due_times(uuid[]) is
-'Makes tasks that were scheduled in the future due now, or at their run_at, and returns their tickets. Skips locked ones.';
 
 -- Lanes: the tasks of a queue that share a name, such as a tenant or a destination.
 --
@@ -12334,6 +12120,7 @@ it stops waiting. Use that for a handler that hangs.
 
 Errors: RD001, RD002, RD007, RD010.';
 
+-- Changes columns of a lane's row, and gives the lane a turn. Writes a row of the audit if anything has changed.
 create or replace function rdq._change_lane(action text, queue text, lane text, changes jsonb, reason text) returns void
 language plpgsql
 set lock_timeout = '5s'
@@ -12363,21 +12150,17 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._change_lane(text, text, text, jsonb, text) is
-'Changes columns of a lane''s row, and gives the lane a turn. Writes a row of the audit if anything has changed.';
-
+-- Returns what people have set for a lane, as the audit keeps it.
 create or replace function rdq._own_settings(own rdq.lane) returns jsonb
 language sql stable
 return jsonb_strip_nulls(to_jsonb(own)) - '{lane_id,queue,lane}'::text[];
 
-comment on function rdq._own_settings(rdq.lane) is 'Returns what people have set for a lane, as the audit keeps it.';
-
+-- Returns how the audit and notifications name a lane.
 create or replace function rdq._lane_filter(lane text) returns jsonb
 language sql stable
 return jsonb_build_object('lane', rdq._clip(lane, 1024));
 
-comment on function rdq._lane_filter(text) is 'Returns how the audit and notifications name a lane.';
-
+-- Returns the settings of set_lane() by the columns of rdq.lane. Refuses (RD002) unknown settings and invalid values.
 create or replace function rdq._checked_lane_settings(settings jsonb) returns jsonb
 language plpgsql immutable
 as $$
@@ -12396,9 +12179,7 @@ begin
 end
 $$;
 
-comment on function rdq._checked_lane_settings(jsonb) is
-'Returns the settings of set_lane() by the columns of rdq.lane. Refuses (RD002) unknown settings and invalid values.';
-
+-- Refuses (RD002) an invalid name of a lane.
 create or replace function rdq._check_lane(lane text) returns void
 language plpgsql immutable
 as $$
@@ -12411,21 +12192,17 @@ begin
 end
 $$;
 
-comment on function rdq._check_lane(text) is 'Refuses (RD002) an invalid name of a lane.';
-
+-- Tells whether a text is a valid name of a lane; null for null.
 create or replace function rdq._is_lane(lane text) returns boolean
 language sql immutable parallel safe
 return octet_length(lane) between 1 and 65536;
 
-comment on function rdq._is_lane(text) is 'Tells whether a text is a valid name of a lane; null for null.';
-
+-- Returns the lane of a new task: the one that was given, otherwise its handler if the queue says so.
 create or replace function rdq._lane_of(lane text, handler text, lane_by text) returns text
 language sql immutable parallel safe
 return case when lane is null and lane_by collate "C" = 'handler' then handler else lane end;
 
-comment on function rdq._lane_of(text, text, text) is
-'Returns the lane of a new task: the one that was given, otherwise its handler if the queue says so.';
-
+-- Returns the id of a lane; null for none. The empty name, which no lane has, stands for the whole queue.
 create or replace function rdq._lane_id(queue text, lane text) returns uuid
 language plpgsql stable strict parallel safe
 -- Strict and not inlined, so that it costs nothing for a task without a lane.
@@ -12435,16 +12212,12 @@ begin
 end
 $$;
 
-comment on function rdq._lane_id(text, text) is
-'Returns the id of a lane; null for none. The empty name, which no lane has, stands for the whole queue.';
-
+-- Returns how the ids of a queue's lanes begin, so that they are neighbours in an index. Two queues may share it.
 create or replace function rdq._lane_prefix(queue text) returns text
 language sql stable parallel safe
 return left(encode(sha256(convert_to(queue, 'UTF8')), 'hex'), 8);
 
-comment on function rdq._lane_prefix(text) is
-'Returns how the ids of a queue''s lanes begin, so that they are neighbours in an index. Two queues may share it.';
-
+-- Returns one row with the settings that apply to a lane: its own, otherwise those of its queue.
 create or replace function rdq._lane_settings(settings rdq.queue, lane_id uuid)
 returns table (
   max_running integer, per_second double precision, burst integer, quantum integer, weight integer, paused_until timestamptz,
@@ -12465,9 +12238,7 @@ as $$
   left join (select l.* from rdq.lane l where l.lane_id = _lane_settings.lane_id limit 1) l on true
 $$;
 
-comment on function rdq._lane_settings(rdq.queue, uuid) is
-'Returns one row with the settings that apply to a lane: its own, otherwise those of its queue.';
-
+-- Returns the name of a lane, from one of its tasks; null if none is left.
 create or replace function rdq._lane_name(lane_id uuid) returns text
 language plpgsql stable
 set enable_seqscan = off
@@ -12494,8 +12265,8 @@ begin
 end
 $$;
 
-comment on function rdq._lane_name(uuid) is 'Returns the name of a lane, from one of its tasks; null if none is left.';
-
+-- Returns the lanes of a queue that have a "waiting" task, a "dead" letter or a "blocking" one, in the order of their ids: all,
+-- or the next ones after an id.
 create or replace function rdq._lanes_with(kind text, queue text, after uuid default null, most integer default null) returns uuid[]
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -12527,15 +12298,13 @@ begin
 end
 $$;
 
-comment on function rdq._lanes_with(text, text, uuid, integer) is
-'Returns the lanes of a queue that have a "waiting" task, a "dead" letter or a "blocking" one, in the order of their ids: all, or the
-next ones after an id.';
-
 -- Named: checks the name of a lane that a person has given.
 --
 -- A lane may be paused or configured before it has a task, so an unknown name is no error. But one that was copied from a chat
 -- message would seem to work, and do nothing. It is refused and not corrected, because a message may show two lanes alike.
 
+-- Refuses (RD002) an invalid name of a lane, and one that only a chat message has. A null queue stands for all that the caller
+-- may see.
 create or replace function rdq._check_named_lane(queue text, lane text) returns void
 language plpgsql stable
 as $$
@@ -12560,9 +12329,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_named_lane(text, text) is
-'Refuses (RD002) an invalid name of a lane, and one that only a chat message has. A null queue stands for all that the caller may see.';
-
+-- Tells whether a lane of this name has tasks or settings in the queue, or for null in any, as far as the caller may see.
 create or replace function rdq._is_known_lane(queue text, lane text) returns boolean
 language sql stable
 as $$
@@ -12575,9 +12342,7 @@ as $$
   )
 $$;
 
-comment on function rdq._is_known_lane(text, text) is
-'Tells whether a lane of this name has tasks or settings in the queue, or for null in any, as far as the caller may see.';
-
+-- Raises a notice if a lane has no tasks, as when its name is misspelt.
 create or replace function rdq._warn_if_empty_lane(queue text, lane text) returns void
 language plpgsql stable
 as $$
@@ -12587,8 +12352,6 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._warn_if_empty_lane(text, text) is 'Raises a notice if a lane has no tasks, as when its name is misspelt.';
 
 -- Turns: how a claim finds the lanes that can run, without reading those that cannot.
 --
@@ -12602,6 +12365,8 @@ comment on function rdq._warn_if_empty_lane(text, text) is 'Raises a notice if a
 --
 -- So either the claim sees a change, or the turn of that change is still there. A turn too many costs one look.
 
+-- Leaves a turn for each lane, at the earliest of its times or now. Ignores null lanes. Returns false if all of them
+-- had a turn to borrow: workers have been told of these lanes, and have not come yet.
 create or replace function rdq._give_turns(queues text[], lane_ids uuid[], ats timestamptz[] default null) returns boolean
 language plpgsql
 set enable_seqscan = off
@@ -12660,10 +12425,8 @@ begin
 end
 $$;
 
-comment on function rdq._give_turns(text[], uuid[], timestamptz[]) is
-'Leaves a turn for each lane, at the earliest of its times or now. Ignores null lanes. Returns false if all of them
-had a turn to borrow: workers have been told of these lanes, and have not come yet.';
-
+-- Does what _give_turns() does for the lanes of leases that have ended, but does not look for turns to borrow: only claims
+-- make leases, so these turns cannot pile up while nobody claims.
 create or replace function rdq._give_turns_after(leases rdq.lease[]) returns void
 language plpgsql
 -- Runs with the settings of its callers.
@@ -12683,10 +12446,7 @@ begin
 end
 $$;
 
-comment on function rdq._give_turns_after(rdq.lease[]) is
-'Does what _give_turns() does for the lanes of leases that have ended, but does not look for turns to borrow: only claims
-make leases, so these turns cannot pile up while nobody claims.';
-
+-- Gives lanes a turn now, and wakes the workers of their queues.
 create or replace function rdq._wake_lanes(queues text[], lane_ids uuid[]) returns void
 language plpgsql
 as $$
@@ -12696,8 +12456,9 @@ begin
 end
 $$;
 
-comment on function rdq._wake_lanes(text[], uuid[]) is 'Gives lanes a turn now, and wakes the workers of their queues.';
-
+-- Deletes the turns of the lanes that are first in line, and returns a visit for each lane. deleted counts the turns, and is
+-- null if none was due. is_whole says that no other lane waits, and is_contended that claims have collided at one of these
+-- lanes since it was last served. sweep_after is not null if a sweep was among the turns.
 create or replace function rdq._pop_turns(
   queue text,
   turns_from timestamptz,
@@ -12768,17 +12529,12 @@ begin
 end
 $$;
 
-comment on function rdq._pop_turns(text, timestamptz, integer) is
-'Deletes the turns of the lanes that are first in line, and returns a visit for each lane. deleted counts the turns, and is
-null if none was due. is_whole says that no other lane waits, and is_contended that claims have collided at one of these
-lanes since it was last served. sweep_after is not null if a sweep was among the turns.';
-
+-- Returns the credit of a turn that a claim has left because another claim had the gate.
 create or replace function rdq._collided() returns integer
 language sql immutable
 return 0;
 
-comment on function rdq._collided() is 'Returns the credit of a turn that a claim has left because another claim had the gate.';
-
+-- Writes the next turns of lanes whose turns the caller has deleted.
 create or replace function rdq._push_turns(queue text, visits rdq._visit[]) returns void
 language plpgsql
 as $$
@@ -12789,8 +12545,7 @@ begin
 end
 $$;
 
-comment on function rdq._push_turns(text, rdq._visit[]) is 'Writes the next turns of lanes whose turns the caller has deleted.';
-
+-- Asks the next claims to give every lane of a queue a turn, because the settings of the queue have changed.
 create or replace function rdq._plan_sweep(queue text, after uuid default '00000000-0000-0000-0000-000000000000')
 returns void
 language sql
@@ -12799,9 +12554,7 @@ as $$
   insert into rdq.turn (lane_id, at, queue, sweep_after) values (rdq._lane_id(queue, ''), clock_timestamp(), queue, after)
 $$;
 
-comment on function rdq._plan_sweep(text, uuid) is
-'Asks the next claims to give every lane of a queue a turn, because the settings of the queue have changed.';
-
+-- Gives a turn to the next 500 lanes of a sweep that have a ticket or a gate, and returns how many there were.
 create or replace function rdq._sweep(queue text, after uuid) returns integer
 language plpgsql
 -- Runs with the settings of claim().
@@ -12832,9 +12585,6 @@ begin
 end
 $$;
 
-comment on function rdq._sweep(text, uuid) is
-'Gives a turn to the next 500 lanes of a sweep that have a ticket or a gate, and returns how many there were.';
-
 -- Stopping: an attempt has ended, but its handler may still run.
 --
 -- A cancel ends an attempt without its worker, and a worker may report a timeout while the handler runs on. Limits and
@@ -12848,6 +12598,7 @@ comment on function rdq._sweep(text, uuid) is
 -- ticket: the task may be retried, redriven or purged meanwhile. A row that has expired counts for nothing, so no lane
 -- waits for the tick that deletes it.
 
+-- Keeps the slots of leases that the caller has taken, because their handlers may still run.
 create or replace function rdq._keep_slots(leases rdq.lease[]) returns void
 language sql
 as $$
@@ -12858,8 +12609,7 @@ as $$
   where l.expires_at < rdq._sent_from()
 $$;
 
-comment on function rdq._keep_slots(rdq.lease[]) is 'Keeps the slots of leases that the caller has taken, because their handlers may still run.';
-
+-- Renews the slots that are kept for these claims, as a heartbeat renews leases.
 create or replace function rdq._renew_slots(claim_tokens uuid[], lease interval, patterns text[]) returns void
 language plpgsql
 -- Runs with the settings of heartbeat().
@@ -12878,8 +12628,7 @@ begin
 end
 $$;
 
-comment on function rdq._renew_slots(uuid[], interval, text[]) is 'Renews the slots that are kept for these claims, as a heartbeat renews leases.';
-
+-- Frees the slots that are kept for these claims, because their handlers have ended.
 create or replace function rdq._free_slots(claim_tokens uuid[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -12907,8 +12656,7 @@ begin
 end
 $$;
 
-comment on function rdq._free_slots(uuid[]) is 'Frees the slots that are kept for these claims, because their handlers have ended.';
-
+-- Frees the kept slots of a lane for an operator, who has given the lane a turn. Skips those that are locked.
 create or replace function rdq._abandon_slots(queue text, lane text, reason text) returns void
 language plpgsql
 as $$
@@ -12930,9 +12678,7 @@ begin
 end
 $$;
 
-comment on function rdq._abandon_slots(text, text, text) is
-'Frees the kept slots of a lane for an operator, who has given the lane a turn. Skips those that are locked.';
-
+-- Deletes slots that have expired.
 create or replace function rdq._forget_slots(max_rows integer, queues text[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -12950,8 +12696,8 @@ begin
 end
 $$;
 
-comment on function rdq._forget_slots(integer, text[]) is 'Deletes slots that have expired.';
-
+-- Returns a row for each handler that may be running in a lane. kept_until is null for a lease, which counts until it
+-- is taken.
 create or replace function rdq._running(queue text, lane_id uuid, moment timestamptz)
 returns table (claimed_at timestamptz, kept_until timestamptz)
 language sql stable
@@ -12964,17 +12710,12 @@ as $$
   where s.queue = _running.queue and s.lane_id = _running.lane_id and s.expires_at > moment
 $$;
 
-comment on function rdq._running(text, uuid, timestamptz) is
-'Returns a row for each handler that may be running in a lane. kept_until is null for a lease, which counts until it
-is taken.';
-
+-- Tells whether a failure was reported while its handler may still run.
 create or replace function rdq._is_still_running(failure jsonb) returns boolean
 language sql immutable
 -- Python runners and Go workers before 0.3.0 say by the type alone that a handler runs on after its timeout. Newer workers
 -- send the key, so a handler's own error of that type keeps no slot.
 return coalesce(rdq._is_set(failure ->> 'still_running'), failure ->> 'type' = 'rdq_runner.TimedOut', false);
-
-comment on function rdq._is_still_running(jsonb) is 'Tells whether a failure was reported while its handler may still run.';
 
 -- Rate: how many tasks a lane may start per second.
 --
@@ -12982,13 +12723,13 @@ comment on function rdq._is_still_running(jsonb) is 'Tells whether a failure was
 -- (tat) on by one period, and a task may start if that leaves it at most burst periods ahead. Earlier releases may have
 -- left a tat of -infinity, which limits nothing; the next claim overwrites it.
 
+-- Returns how long this many starts take at a rate.
 create or replace function rdq._periods(count integer, per_second double precision) returns interval
 language sql immutable parallel safe
 -- A period is rounded up to whole microseconds, so that rounding never exceeds the rate.
 return make_interval(secs => count * ceil(1e6 / per_second) / 1e6);
 
-comment on function rdq._periods(integer, double precision) is 'Returns how long this many starts take at a rate.';
-
+-- Returns the theoretical arrival time after so many tasks have started at a moment.
 create or replace function rdq._tat_after(tat timestamptz, per_second double precision, burst integer, moment timestamptz, starts integer)
 returns timestamptz
 language plpgsql stable parallel safe
@@ -12999,9 +12740,7 @@ begin
 end
 $$;
 
-comment on function rdq._tat_after(timestamptz, double precision, integer, timestamptz, integer) is
-'Returns the theoretical arrival time after so many tasks have started at a moment.';
-
+-- Returns how many tasks a rate lets start at a moment.
 create or replace function rdq._tokens(tat timestamptz, per_second double precision, burst integer, moment timestamptz)
 returns integer
 language sql stable parallel safe
@@ -13009,15 +12748,10 @@ return greatest(0, burst - ceil(
   extract(epoch from greatest(tat, moment) - moment) / extract(epoch from rdq._periods(1, per_second))
 ));
 
-comment on function rdq._tokens(timestamptz, double precision, integer, timestamptz) is
-'Returns how many tasks a rate lets start at a moment.';
-
+-- Returns from when a rate lets the next task start; null without a rate.
 create or replace function rdq._next_token_at(tat timestamptz, per_second double precision, burst integer) returns timestamptz
 language sql stable parallel safe
 return tat - rdq._periods(burst - 1, per_second);
-
-comment on function rdq._next_token_at(timestamptz, double precision, integer) is
-'Returns from when a rate lets the next task start; null without a rate.';
 
 -- Gates: decide how many tasks of a lane may start now.
 --
@@ -13032,6 +12766,10 @@ comment on function rdq._next_token_at(timestamptz, double precision, integer) i
 -- An old snapshot keeps every version of a gate, and an insert reads them all. So under a low-water mark a lane in use keeps its
 -- gate between tasks. Claims look for the newest version first: with "=" instead of "between", the planner would ignore "desc".
 
+-- Decides what a lane may start, for claims and for the views. Either blocked_by says why it may start nothing, and
+-- until says when that ends by itself. Or it may start as many tasks as it has slots, which come back when attempts
+-- end or at until, and tokens, which come back with time; null means no limit. starting counts the tasks that the caller
+-- has taken and not leased yet. The head is the first task of a strict lane.
 create or replace function rdq._room(
   settings rdq.queue,
   lane_id uuid,
@@ -13086,12 +12824,7 @@ as $$
   ) b
 $$;
 
-comment on function rdq._room(rdq.queue, uuid, integer, double precision, integer, timestamptz, rdq.gate, timestamptz, integer) is
-'Decides what a lane may start, for claims and for the views. Either blocked_by says why it may start nothing, and
-until says when that ends by itself. Or it may start as many tasks as it has slots, which come back when attempts
-end or at until, and tokens, which come back with time; null means no limit. starting counts the tasks that the caller
-has taken and not leased yet. The head is the first task of a strict lane.';
-
+-- Returns how many more leases the max_running of a queue allows; null if it has none.
 create or replace function rdq._queue_slots(queue text, max_running integer) returns integer
 language plpgsql stable strict
 as $$
@@ -13102,9 +12835,9 @@ begin
 end
 $$;
 
-comment on function rdq._queue_slots(text, integer) is
-'Returns how many more leases the max_running of a queue allows; null if it has none.';
-
+-- Locks or creates the gates of those lanes that need one, and returns the lanes with their settings, in their order. For a
+-- lane whose gate another transaction has, it returns a later turn in busy. round_size is the sum of their shares.
+-- has_breakers says that a breaker or a Retry-After may apply.
 create or replace function rdq._lock_lanes(
   settings rdq.queue,
   visits rdq._visit[],
@@ -13161,11 +12894,8 @@ begin
 end
 $$;
 
-comment on function rdq._lock_lanes(rdq.queue, rdq._visit[]) is
-'Locks or creates the gates of those lanes that need one, and returns the lanes with their settings, in their order. For a
-lane whose gate another transaction has, it returns a later turn in busy. round_size is the sum of their shares.
-has_breakers says that a breaker or a Retry-After may apply.';
-
+-- Creates the gates of lanes, and returns those that it has created. They are as good as locked. Others may be
+-- missing afterwards, if another transaction is creating one of them.
 create or replace function rdq._create_gates(queue text, lane_ids uuid[]) returns uuid[]
 language plpgsql
 -- An insert cannot skip a row that another transaction is inserting. This is the only wait of a claim for a lane.
@@ -13192,10 +12922,7 @@ exception when lock_not_available or deadlock_detected or unique_violation then
 end
 $$;
 
-comment on function rdq._create_gates(text, uuid[]) is
-'Creates the gates of lanes, and returns those that it has created. They are as good as locked. Others may be
-missing afterwards, if another transaction is creating one of them.';
-
+-- Returns a gate as _create_gates() has written it.
 create or replace function rdq._new_gate(lane_id uuid, queue text) returns rdq.gate
 language plpgsql immutable
 as $$
@@ -13208,8 +12935,8 @@ begin
 end
 $$;
 
-comment on function rdq._new_gate(uuid, text) is 'Returns a gate as _create_gates() has written it.';
-
+-- Locks a gate and returns it; all its columns are null if another transaction has it. A gate that is missing is
+-- created if create_in names its queue.
 create or replace function rdq._lock_gate(lane_id uuid, create_in text default null) returns rdq.gate
 language plpgsql
 as $$
@@ -13225,10 +12952,7 @@ begin
 end
 $$;
 
-comment on function rdq._lock_gate(uuid, text) is
-'Locks a gate and returns it; all its columns are null if another transaction has it. A gate that is missing is
-created if create_in names its queue.';
-
+-- Keeps claims out of a lane until this transaction ends. Waits up to five seconds for one that is there, then refuses (RD010).
 create or replace function rdq._await_gate(queue text, lane text) returns void
 language plpgsql
 set lock_timeout = '5s'
@@ -13244,9 +12968,7 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._await_gate(text, text) is
-'Keeps claims out of a lane until this transaction ends. Waits up to five seconds for one that is there, then refuses (RD010).';
-
+-- Stores a gate that the caller has locked.
 create or replace function rdq._write_gate(gate rdq.gate) returns void
 language plpgsql
 as $$
@@ -13258,8 +12980,7 @@ begin
 end
 $$;
 
-comment on function rdq._write_gate(rdq.gate) is 'Stores a gate that the caller has locked.';
-
+-- Returns until when an empty lane keeps its gate under a low-water mark, or null: for as long as its last ten attempts took.
 create or replace function rdq._keep_gate_until(lane_id uuid, moment timestamptz) returns timestamptz
 language plpgsql stable
 -- Runs with the settings of claim(). Reads attempt_by_lane backwards.
@@ -13276,9 +12997,8 @@ begin
 end
 $$;
 
-comment on function rdq._keep_gate_until(uuid, timestamptz) is
-'Returns until when an empty lane keeps its gate under a low-water mark, or null: for as long as its last ten attempts took.';
-
+-- Deletes the locked gates of lanes in which no task waits, unless one runs. Returns a later turn for each lane whose rate,
+-- breaker or kept slot still needs the gate.
 create or replace function rdq._retire_gates(lane_ids uuid[]) returns rdq._visit[]
 language plpgsql
 -- Runs with the settings of claim().
@@ -13309,10 +13029,6 @@ begin
 end
 $$;
 
-comment on function rdq._retire_gates(uuid[]) is
-'Deletes the locked gates of lanes in which no task waits, unless one runs. Returns a later turn for each lane whose rate,
-breaker or kept slot still needs the gate.';
-
 -- Circuit breaker: stops a lane while most of its attempts fail, so that an outage uses up no budgets.
 --
 --   state     open_until      cooldown   what may run
@@ -13338,6 +13054,7 @@ breaker or kept slot still needs the gate.';
 -- breaker, and zero in one with a breaker, where the lane probes and ramps up afterwards. A service may ask for that every
 -- second, so a hold is neither in the audit nor an event.
 
+-- Returns a gate with its breaker in the state that the last attempts, or a Retry-After, call for. Writes nothing.
 create or replace function rdq._evaluate_breaker(settings rdq.queue, gate rdq.gate, moment timestamptz, hold_until timestamptz)
 returns rdq.gate
 language plpgsql stable
@@ -13404,37 +13121,28 @@ begin
 end
 $$;
 
-comment on function rdq._evaluate_breaker(rdq.queue, rdq.gate, timestamptz, timestamptz) is
-'Returns a gate with its breaker in the state that the last attempts, or a Retry-After, call for. Writes nothing.';
-
+-- Tells whether a count of refusals has just begun, or has reached the next of sample, twice that, four times that, and so on.
 create or replace function rdq._has_doubled(before bigint, after bigint, sample integer) returns boolean
 language sql immutable
 return before is null or floor(log(2, after::numeric / sample)) > floor(log(2, before::numeric / sample));
 
-comment on function rdq._has_doubled(bigint, bigint, integer) is
-'Tells whether a count of refusals has just begun, or has reached the next of sample, twice that, four times that, and so on.';
-
+-- Tells whether failures have opened a breaker, and no probe has succeeded since. A hold for Retry-After does not count.
 create or replace function rdq._is_tripped(gate rdq.gate) returns boolean
 language sql immutable
 return gate.open_until is not null and (gate.cooldown > interval '0') is true;
 
-comment on function rdq._is_tripped(rdq.gate) is
-'Tells whether failures have opened a breaker, and no probe has succeeded since. A hold for Retry-After does not count.';
-
+-- Returns the age from which an attempt no longer counts for a breaker.
 create or replace function rdq._breaker_memory() returns interval
 language sql immutable
 return interval '1 hour';
 
-comment on function rdq._breaker_memory() is 'Returns the age from which an attempt no longer counts for a breaker.';
-
+-- Tells whether a lane probes or ramps up once its wait is over. A quiet lane never fills a sample, so a ramp also ends by its
+-- age, even if no claim has stored that yet.
 create or replace function rdq._is_half_open(gate rdq.gate, moment timestamptz) returns boolean
 language sql stable
 return gate.cooldown is not null and (rdq._is_tripped(gate) or (gate.judged_from < moment - rdq._breaker_memory()) is not true);
 
-comment on function rdq._is_half_open(rdq.gate, timestamptz) is
-'Tells whether a lane probes or ramps up once its wait is over. A quiet lane never fills a sample, so a ramp also ends by its
-age, even if no claim has stored that yet.';
-
+-- Returns one row that counts the attempts by which a breaker judges. Each has failed, was refused or is healthy.
 create or replace function rdq._breaker_counts(settings rdq.queue, gate rdq.gate, moment timestamptz)
 returns table (attempts bigint, failed bigint, refused bigint, healthy bigint, first_start timestamptz, last_end timestamptz)
 language sql stable
@@ -13458,9 +13166,7 @@ as $$
   ) a
 $$;
 
-comment on function rdq._breaker_counts(rdq.queue, rdq.gate, timestamptz) is
-'Returns one row that counts the attempts by which a breaker judges. Each has failed, was refused or is healthy.';
-
+-- Returns how many more tasks a lane may start while it is probing or ramping up.
 create or replace function rdq._ramp_slots(settings rdq.queue, gate rdq.gate, moment timestamptz) returns integer
 language plpgsql stable
 as $$
@@ -13473,9 +13179,8 @@ begin
 end
 $$;
 
-comment on function rdq._ramp_slots(rdq.queue, rdq.gate, timestamptz) is
-'Returns how many more tasks a lane may start while it is probing or ramping up.';
-
+-- Returns due tickets for a lane that is probing or ramping up: first those that have failed least, and of these the oldest. A
+-- retry that one more failure would kill comes last.
 create or replace function rdq._probes(lane_id uuid, laned_from timestamptz, moment timestamptz, most integer) returns tid[]
 language plpgsql stable
 -- Runs with the settings of claim().
@@ -13507,10 +13212,8 @@ begin
 end
 $$;
 
-comment on function rdq._probes(uuid, timestamptz, timestamptz, integer) is
-'Returns due tickets for a lane that is probing or ramping up: first those that have failed least, and of these the oldest. A
-retry that one more failure would kill comes last.';
-
+-- Returns due tickets for a lane that is probing, if its last attempt was refused; else null. They are far from those that were
+-- refused: at the end of the line, and in turn with that, anywhere in it.
 create or replace function rdq._probes_after_refusal(lane_id uuid, laned_from timestamptz, moment timestamptz, most integer)
 returns tid[]
 language plpgsql stable
@@ -13556,10 +13259,7 @@ begin
 end
 $$;
 
-comment on function rdq._probes_after_refusal(uuid, timestamptz, timestamptz, integer) is
-'Returns due tickets for a lane that is probing, if its last attempt was refused; else null. They are far from those that were
-refused: at the end of the line, and in turn with that, anywhere in it.';
-
+-- Opens or closes the breakers of the lanes that a claim has locked, and returns the lanes with their gates as they are then.
 create or replace function rdq._switch_breakers(settings rdq.queue, lanes rdq._locked_lane[]) returns rdq._locked_lane[]
 language plpgsql
 -- Runs with the settings of claim().
@@ -13582,9 +13282,7 @@ begin
 end
 $$;
 
-comment on function rdq._switch_breakers(rdq.queue, rdq._locked_lane[]) is
-'Opens or closes the breakers of the lanes that a claim has locked, and returns the lanes with their gates as they are then.';
-
+-- Opens or closes the breaker of a gate that the caller has locked, if that is called for. Returns the gate.
 create or replace function rdq._switch_breaker(settings rdq.queue, gate rdq.gate, moment timestamptz, hold_until timestamptz)
 returns rdq.gate
 language plpgsql
@@ -13611,9 +13309,7 @@ begin
 end
 $$;
 
-comment on function rdq._switch_breaker(rdq.queue, rdq.gate, timestamptz, timestamptz) is
-'Opens or closes the breaker of a gate that the caller has locked, if that is called for. Returns the gate.';
-
+-- Opens or closes the breakers of lanes in which attempts have just ended. Skips gates that are locked.
 create or replace function rdq._review_breakers(lane_ids uuid[], has_failed boolean) returns void
 language plpgsql
 set enable_seqscan = off
@@ -13648,9 +13344,7 @@ begin
 end
 $$;
 
-comment on function rdq._review_breakers(uuid[], boolean) is
-'Opens or closes the breakers of lanes in which attempts have just ended. Skips gates that are locked.';
-
+-- Stops a lane for the longest wait that its failures ask of the whole lane.
 create or replace function rdq._hold_lanes(leases rdq.lease[], failures jsonb[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -13688,9 +13382,8 @@ begin
 end
 $$;
 
-comment on function rdq._hold_lanes(rdq.lease[], jsonb[]) is
-'Stops a lane for the longest wait that its failures ask of the whole lane.';
-
+-- Closes a breaker or ends a hold for an operator, which is always in the audit, and makes the breaker forget the attempts
+-- so far. Waits up to five seconds for a claim.
 create or replace function rdq._close_breaker(queue text, lane text, reason text) returns void
 language plpgsql
 set lock_timeout = '5s'
@@ -13716,10 +13409,8 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._close_breaker(text, text, text) is
-'Closes a breaker or ends a hold for an operator, which is always in the audit, and makes the breaker forget the attempts
-so far. Waits up to five seconds for a claim.';
-
+-- Announces that a gate has opened or closed, if the queue's notify is on (NOTIFY rdq_lane, with queue, lane, state, open_until
+-- and retry_after as JSON). Unless it is a hold, writes a row of the audit, and submits the event of a breaker that has opened.
 create or replace function rdq._announce_gate(before rdq.gate, after rdq.gate, moment timestamptz, is_hold boolean, reason text)
 returns void
 language plpgsql
@@ -13747,10 +13438,8 @@ begin
 end
 $$;
 
-comment on function rdq._announce_gate(rdq.gate, rdq.gate, timestamptz, boolean, text) is
-'Announces that a gate has opened or closed, if the queue''s notify is on (NOTIFY rdq_lane, with queue, lane, state, open_until
-and retry_after as JSON). Unless it is a hold, writes a row of the audit, and submits the event of a breaker that has opened.';
-
+-- Returns the setting "breaker" with its defaults, or null if it has an unknown key or a cap below its cooldown.
+-- Refuses (RD002) invalid values.
 create or replace function rdq._checked_breaker(value jsonb) returns jsonb
 language plpgsql immutable
 as $$
@@ -13777,10 +13466,6 @@ begin
   return case when value ->> 'cap' is null then checked || jsonb_build_object('cap', checked -> 'cooldown') end;
 end
 $$;
-
-comment on function rdq._checked_breaker(jsonb) is
-'Returns the setting "breaker" with its defaults, or null if it has an unknown key or a cap below its cooldown.
-Refuses (RD002) invalid values.';
 
 -- Strict order: if the submit of A committed before that of B began, A's last attempt ends before B's first starts.
 --
@@ -13816,12 +13501,12 @@ comment on function rdq.skip(uuid, text) is
 'Lets a strict lane go on without this dead letter. The task stays dead. If you redrive it later, it runs out of
 order, so the redrive needs `out_of_order => true`. Errors: RD003, RD004, RD007, RD010.';
 
+-- Returns a time in microseconds since 1970.
 create or replace function rdq._seq_at(moment timestamptz) returns bigint
 language sql stable parallel safe
 return extract(epoch from moment) * 1000000;
 
-comment on function rdq._seq_at(timestamptz) is 'Returns a time in microseconds since 1970.';
-
+-- Returns the number after which a submit numbers its tasks in a lane; null for no lane.
 create or replace function rdq._last_seq(queue text, lane text, lane_order text, moment timestamptz) returns bigint
 language plpgsql stable strict
 set enable_seqscan = off
@@ -13850,15 +13535,14 @@ begin
 end
 $$;
 
-comment on function rdq._last_seq(text, text, text, timestamptz) is
-'Returns the number after which a submit numbers its tasks in a lane; null for no lane.';
-
+-- Tells whether a dead letter stops its lane in this queue.
 create or replace function rdq._waits_for_dead(settings rdq.queue) returns boolean
 language sql immutable parallel safe
 return settings.lane_order = 'strict' and settings.lane_on_dead <> 'skip';
 
-comment on function rdq._waits_for_dead(rdq.queue) is 'Tells whether a dead letter stops its lane in this queue.';
-
+-- Returns one row with the task that the others of a strict lane wait for: the one that runs, otherwise the one with the
+-- lowest seq; nulls if there is none. If that could start, but an attempt is still stopping, the latter counts as
+-- IN_FLIGHT until due_at. ticket is the row of a PENDING head in rdq.due.
 create or replace function rdq._head_of(settings rdq.queue, lane_id uuid)
 returns table (task_id uuid, status text, due_at timestamptz, ticket tid)
 language sql stable
@@ -13899,11 +13583,8 @@ as $$
   ) s on true
 $$;
 
-comment on function rdq._head_of(rdq.queue, uuid) is
-'Returns one row with the task that the others of a strict lane wait for: the one that runs, otherwise the one with the
-lowest seq; nulls if there is none. If that could start, but an attempt is still stopping, the latter counts as
-IN_FLIGHT until due_at. ticket is the row of a PENDING head in rdq.due.';
-
+-- Makes dead letters of up to a hundred tasks behind the dead head of each lane, and returns how many. Once they are enough
+-- for one claim, the other lanes get a turn instead.
 create or replace function rdq._park(queue text, lane_ids uuid[], enough integer) returns integer
 language plpgsql
 -- Runs with the settings of claim().
@@ -13940,10 +13621,7 @@ begin
 end
 $$;
 
-comment on function rdq._park(text, uuid[], integer) is
-'Makes dead letters of up to a hundred tasks behind the dead head of each lane, and returns how many. Once they are enough
-for one claim, the other lanes get a turn instead.';
-
+-- Returns the time of death up to which an unfinished bulk redrive may still send dead letters of a queue.
 create or replace function rdq._redriving_until(queue text) returns timestamptz
 language plpgsql stable
 as $$
@@ -13957,9 +13635,7 @@ begin
 end
 $$;
 
-comment on function rdq._redriving_until(text) is
-'Returns the time of death up to which an unfinished bulk redrive may still send dead letters of a queue.';
-
+-- Tells whether a dead letter would have to wait for an earlier one of its lane if it were redriven.
 create or replace function rdq._is_behind(letter rdq.dead) returns boolean
 language plpgsql stable
 set enable_seqscan = off
@@ -13974,9 +13650,7 @@ begin
 end
 $$;
 
-comment on function rdq._is_behind(rdq.dead) is
-'Tells whether a dead letter would have to wait for an earlier one of its lane if it were redriven.';
-
+-- Returns the lane of a task that is redriven. It keeps its lane, unless that follows from the handler.
 create or replace function rdq._lane_after_redrive(lane text, handler text, to_handler text, lane_by text) returns text
 language sql immutable parallel safe
 return case
@@ -13984,9 +13658,7 @@ return case
   else lane
 end;
 
-comment on function rdq._lane_after_redrive(text, text, text, text) is
-'Returns the lane of a task that is redriven. It keeps its lane, unless that follows from the handler.';
-
+-- Tells whether a redrive would send a dead letter into a strict lane that has not waited for it.
 create or replace function rdq._is_out_of_order(task_id uuid, to_queue text, to_handler text) returns boolean
 language plpgsql stable
 set enable_seqscan = off
@@ -14009,9 +13681,7 @@ begin
 end
 $$;
 
-comment on function rdq._is_out_of_order(uuid, text, text) is
-'Tells whether a redrive would send a dead letter into a strict lane that has not waited for it.';
-
+-- Refuses (RD004) a redrive that would break a strict order.
 create or replace function rdq._refuse_out_of_order(what text) returns void
 language plpgsql
 as $$
@@ -14022,8 +13692,6 @@ begin
 end
 $$;
 
-comment on function rdq._refuse_out_of_order(text) is 'Refuses (RD004) a redrive that would break a strict order.';
-
 -- Serve: how a claim takes the tickets of lanes. Each step is one statement for all lanes of the claim.
 --
 -- Lanes are served by deficit round robin: each starts quantum * weight tasks, and then goes to the end of the line. A
@@ -14033,6 +13701,8 @@ comment on function rdq._refuse_out_of_order(text) is 'Refuses (RD004) a redrive
 -- in "taken" count as running. turns_from and laned_from are the low-water marks of the queue's turns and of its tickets in
 -- lanes.
 
+-- Deletes and returns up to the wanted number of tickets from the lanes of one queue. usual_share is the quantum times the
+-- weight of the queue, and only says how many lanes to try first.
 create or replace function rdq._serve_lanes(
   queue text,
   turns_from timestamptz,
@@ -14122,10 +13792,8 @@ begin
 end
 $$;
 
-comment on function rdq._serve_lanes(text, timestamptz, timestamptz, integer, integer, rdq.due[]) is
-'Deletes and returns up to the wanted number of tickets from the lanes of one queue. usual_share is the quantum times the
-weight of the queue, and only says how many lanes to try first.';
-
+-- Deletes and returns the tickets that the lanes may start, and writes their gates. Skips locked tickets. Also returns the
+-- lanes that may need another turn.
 create or replace function rdq._take_from_lanes(
   settings rdq.queue,
   lanes rdq._locked_lane[],
@@ -14234,10 +13902,8 @@ begin
 end
 $$;
 
-comment on function rdq._take_from_lanes(rdq.queue, rdq._locked_lane[], timestamptz, integer, rdq.due[], integer, timestamptz) is
-'Deletes and returns the tickets that the lanes may start, and writes their gates. Skips locked tickets. Also returns the
-lanes that may need another turn.';
-
+-- Decides when lanes need their next turn: now (ready), later (postponed) or never. Of the last kind, it returns those that
+-- are empty and still have a gate (idle), and those that have stopped at a dead letter.
 create or replace function rdq._next_turns(
   lanes rdq._served_lane[],
   laned_from timestamptz,
@@ -14284,10 +13950,7 @@ begin
 end
 $$;
 
-comment on function rdq._next_turns(rdq._served_lane[], timestamptz, timestamptz, boolean) is
-'Decides when lanes need their next turn: now (ready), later (postponed) or never. Of the last kind, it returns those that
-are empty and still have a gate (idle), and those that have stopped at a dead letter.';
-
+-- Returns when a paused lane needs its next turn: at the end of the pause, or soon if an operator is changing the lane.
 create or replace function rdq._pause_end(lane_id uuid, until timestamptz) returns timestamptz
 language plpgsql
 as $$
@@ -14299,20 +13962,16 @@ begin
 end
 $$;
 
-comment on function rdq._pause_end(uuid, timestamptz) is
-'Returns when a paused lane needs its next turn: at the end of the pause, or soon if an operator is changing the lane.';
-
+-- Returns when to look again at a lane whose gate or ticket another transaction has locked.
 create or replace function rdq._locked_delay() returns interval
 language sql immutable
 return interval '10 ms';
-
-comment on function rdq._locked_delay() is
-'Returns when to look again at a lane whose gate or ticket another transaction has locked.';
 
 -- Blocks: what keeps a queue, a lane or a task from starting now.
 --
 -- All of it asks _room(), the function by which claims decide, so it cannot tell another story than they do. It locks nothing.
 
+-- Returns what keeps a whole queue from starting a task now, if anything.
 create or replace function rdq._queue_block(settings rdq.queue) returns text
 language sql stable
 return case
@@ -14320,8 +13979,7 @@ return case
   when rdq._queue_slots(settings.queue, settings.max_running) <= 0 then 'queue_max_running'
 end;
 
-comment on function rdq._queue_block(rdq.queue) is 'Returns what keeps a whole queue from starting a task now, if anything.';
-
+-- Returns what keeps a lane from starting a task now, if anything.
 create or replace function rdq._lane_block(
   settings rdq.queue,
   lane_id uuid,
@@ -14346,8 +14004,7 @@ begin
 end
 $$;
 
-comment on function rdq._lane_block(rdq.queue, uuid) is 'Returns what keeps a lane from starting a task now, if anything.';
-
+-- Returns the causes of why_waiting(), those of the queue first.
 create or replace function rdq._causes_of_waiting(task_id uuid) returns table (cause text, until timestamptz)
 language plpgsql stable
 set enable_seqscan = off
@@ -14397,8 +14054,7 @@ begin
 end
 $$;
 
-comment on function rdq._causes_of_waiting(uuid) is 'Returns the causes of why_waiting(), those of the queue first.';
-
+-- Returns a task that has the dedupe key of this one, and whose handler may be running.
 create or replace function rdq._running_with_key(task_id uuid) returns uuid
 language sql stable
 as $$
@@ -14412,26 +14068,23 @@ as $$
   where t.id = _running_with_key.task_id and t.dedupe_key is not null
 $$;
 
-comment on function rdq._running_with_key(uuid) is 'Returns a task that has the dedupe key of this one, and whose handler may be running.';
-
 -- Frames: a record of a schema registry begins with a zero byte and the id of its schema, in four more.
 --
 -- If JSON follows, whatever reads JSON looks past the five bytes, and an edit keeps them. Only an intake can read what else may follow,
 -- so it stores that as JSON if its source has a registry. A record that it has stored raw takes no edit that its consumer could not read.
 
+-- Tells whether a payload has the five bytes of a schema registry, and then begins like JSON.
 create or replace function rdq._is_framed(payload bytea) returns boolean
 language sql immutable
 -- No white space may come before the bracket: in Avro, that is the length of a string.
 return substr(payload, 1, 1) = decode('00', 'hex') and substr(payload, 6, 1) in ('{', '[');
 
-comment on function rdq._is_framed(bytea) is 'Tells whether a payload has the five bytes of a schema registry, and then begins like JSON.';
-
+-- Returns framed JSON without its five bytes, and any other payload as it is.
 create or replace function rdq._unframed(payload bytea) returns bytea
 language sql immutable
 return case when rdq._is_framed(payload) then substr(payload, 6) else payload end;
 
-comment on function rdq._unframed(bytea) is 'Returns framed JSON without its five bytes, and any other payload as it is.';
-
+-- Returns JSON behind the five bytes of the original, if that is framed JSON.
 create or replace function rdq._framed_like(original bytea, payload bytea) returns bytea
 language plpgsql immutable strict
 as $$
@@ -14445,8 +14098,7 @@ begin
 end
 $$;
 
-comment on function rdq._framed_like(bytea, bytea) is 'Returns JSON behind the five bytes of the original, if that is framed JSON.';
-
+-- Tells whether a new payload would go back to a broker without the encoding of its record.
 create or replace function rdq._loses_schema(task rdq.task, payload bytea) returns boolean
 language plpgsql stable
 as $$
@@ -14463,8 +14115,6 @@ begin
   end) is true;
 end
 $$;
-
-comment on function rdq._loses_schema(rdq.task, bytea) is 'Tells whether a new payload would go back to a broker without the encoding of its record.';
 
 -- Payloads as people see them.
 --
@@ -14525,6 +14175,7 @@ comment on function rdq.payload_text(uuid) is
 'Returns what `rdq.payload` does, as text; of JSON behind the five bytes of a schema registry, only the JSON. For many tasks, use the
 view `rdq.payloads`. Errors: RD002 (the payload is not UTF-8, or contains a NUL byte), RD003, RD007.';
 
+-- Returns the hidden paths of each queue whose payloads the caller may see.
 create or replace function rdq._hidden_by_queue() returns jsonb
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -14534,8 +14185,7 @@ as $$
   where rdq._permitted(q.queue, (select rdq._queue_patterns('inspector')))
 $$;
 
-comment on function rdq._hidden_by_queue() is 'Returns the hidden paths of each queue whose payloads the caller may see.';
-
+-- Returns a payload without the values at these paths, or null if they are null.
 create or replace function rdq._shown_payload(payload bytea, paths jsonb) returns bytea
 language sql stable strict security definer
 set search_path = pg_catalog, pg_temp
@@ -14543,8 +14193,7 @@ as $$
   select coalesce(rdq._redacted(payload, array(select jsonb_array_elements_text(paths))), payload)
 $$;
 
-comment on function rdq._shown_payload(bytea, jsonb) is 'Returns a payload without the values at these paths, or null if they are null.';
-
+-- Returns a payload as text, or null if it is none.
 create or replace function rdq._as_text(payload bytea) returns text
 language plpgsql immutable strict
 as $$
@@ -14556,8 +14205,7 @@ exception when data_exception then
 end
 $$;
 
-comment on function rdq._as_text(bytea) is 'Returns a payload as text, or null if it is none.';
-
+-- Returns a payload as jsonb, or null if it is none.
 create or replace function rdq._as_jsonb(payload bytea) returns jsonb
 language plpgsql immutable strict
 as $$
@@ -14568,8 +14216,8 @@ exception when data_exception or program_limit_exceeded then
 end
 $$;
 
-comment on function rdq._as_jsonb(bytea) is 'Returns a payload as jsonb, or null if it is none.';
-
+-- PostgreSQL cannot take JSON apart that has an escaped NUL or half a surrogate pair. Replaces the backslash and u of those
+-- with a mark. A random mark is in no payload, so it can be replaced back.
 create or replace function rdq._mark_escapes(content text, mark text) returns text
 language sql immutable
 -- JSON has no raw control character, so one can stand for the backslashes that stay: escaped ones, and those of surrogate pairs.
@@ -14583,10 +14231,7 @@ return case when content collate "C" !~ E'\\\\u(0000|[dD])' or strpos(content co
   chr(1), E'\\'
 ) end;
 
-comment on function rdq._mark_escapes(text, text) is
-'PostgreSQL cannot take JSON apart that has an escaped NUL or half a surrogate pair. Replaces the backslash and u of those with a mark.
-A random mark is in no payload, so it can be replaced back.';
-
+-- As _as_jsonb(), but a character that jsonb cannot hold becomes U+FFFD and its code. For comparing, and never for storing.
 create or replace function rdq._readable_jsonb(payload bytea) returns jsonb
 language plpgsql immutable strict
 as $$
@@ -14596,9 +14241,6 @@ begin
   end);
 end
 $$;
-
-comment on function rdq._readable_jsonb(bytea) is
-'As _as_jsonb(), but a character that jsonb cannot hold becomes U+FFFD and its code. For comparing, and never for storing.';
 
 -- This is no security barrier, because a join could then not look tasks up by id, and would parse every payload in the table.
 -- Instead, each column checks the right itself, so a reader's condition never gets a hidden value. Nor does it get the rows of
@@ -14617,12 +14259,12 @@ comment on view rdq.payloads is
 `payload` is null if `jsonb` cannot hold it, and `payload_text` if it is not UTF-8 text. Join it by `task_id`, to
 `rdq.failures` for example. A condition on the payload alone reads all tasks, also those that have succeeded.';
 
+-- Returns a payload as the audit and envelopes have it.
 create or replace function rdq._base64(payload bytea) returns text
 language sql immutable
 return replace(encode(payload, 'base64'), E'\n', '');
 
-comment on function rdq._base64(bytea) is 'Returns a payload as the audit and envelopes have it.';
-
+-- Returns what an envelope or the audit shows the caller of a payload of this queue, as a JSON object.
 create or replace function rdq._payload_fields(queue text, payload bytea) returns jsonb
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -14639,9 +14281,7 @@ begin
 end
 $$;
 
-comment on function rdq._payload_fields(text, bytea) is
-'Returns what an envelope or the audit shows the caller of a payload of this queue, as a JSON object.';
-
+-- Returns the paths that are hidden from the caller in the payloads of a queue.
 create or replace function rdq._hidden_paths(queue text) returns text[]
 language plpgsql stable
 as $$
@@ -14654,14 +14294,13 @@ begin
 end
 $$;
 
-comment on function rdq._hidden_paths(text) is 'Returns the paths that are hidden from the caller in the payloads of a queue.';
-
+-- Returns the JSON text that stands for a hidden value.
 create or replace function rdq._redaction_mark() returns text
 language sql immutable
 return '"[rdq:redacted]"';
 
-comment on function rdq._redaction_mark() is 'Returns the JSON text that stands for a hidden value.';
-
+-- Returns a payload without the values at these paths, or null if nothing in it is hidden. Hides all of a payload
+-- that is not a JSON object or array of at most 1 MiB and about 20,000 values.
 create or replace function rdq._redacted(payload bytea, paths text[]) returns bytea
 language plpgsql stable
 as $$
@@ -14688,10 +14327,7 @@ exception when data_exception or program_limit_exceeded then
 end
 $$;
 
-comment on function rdq._redacted(bytea, text[]) is
-'Returns a payload without the values at these paths, or null if nothing in it is hidden. Hides all of a payload
-that is not a JSON object or array of at most 1 MiB and about 20,000 values.';
-
+-- Does the work of _redacted() for one value, with the steps that are left of the paths that lead to it.
 create or replace function rdq._hide(value json, paths jsonb[], depth integer) returns text
 language plpgsql stable strict
 as $$
@@ -14725,9 +14361,7 @@ begin
 end
 $$;
 
-comment on function rdq._hide(json, jsonb[], integer) is
-'Does the work of _redacted() for one value, with the steps that are left of the paths that lead to it.';
-
+-- Refuses (RD007) to move tasks to another queue, where the caller might see what is hidden from it.
 create or replace function rdq._check_move(queue text, to_queue text) returns void
 language plpgsql stable
 as $$
@@ -14740,9 +14374,6 @@ begin
 end
 $$;
 
-comment on function rdq._check_move(text, text) is
-'Refuses (RD007) to move tasks to another queue, where the caller might see what is hidden from it.';
-
 -- Terms: how a search and an erasure find somebody's text. A term is text, never a pattern. Upper and lower case differ, except
 -- in an address, which is a term with an @. A match has one of four extents:
 --
@@ -14754,6 +14385,7 @@ comment on function rdq._check_move(text, text) is
 -- It is also found as programs write it: escaped in JSON, encoded in a URL, quoted for a chat, or in the origin of a broker's letter.
 -- A regular expression knows all these spellings, but is slow. So _has() first looks for the term's letters and digits with LIKE.
 
+-- Returns a character as itself, as in JSON and a URL in both cases, as the intake writes its bytes, and as _readable() does.
 create or replace function rdq._spellings(sign text) returns text[]
 language plpgsql stable strict
 as $$
@@ -14779,9 +14411,8 @@ begin
 end
 $$;
 
-comment on function rdq._spellings(text) is
-'Returns a character as itself, as in JSON and a URL in both cases, as the intake writes its bytes, and as _readable() does.';
-
+-- Returns patterns for LIKE, one of which matches whatever contains one of the terms. If the first is empty, they are for lower
+-- case.
 create or replace function rdq._term_sieves(terms text[], is_folded boolean) returns bytea[]
 language sql stable
 as $$
@@ -14803,9 +14434,7 @@ as $$
   having count(*) > 0
 $$;
 
-comment on function rdq._term_sieves(text[], boolean) is
-'Returns patterns for LIKE, one of which matches whatever contains one of the terms. If the first is empty, they are for lower case.';
-
+-- Returns a character, followed by its upper and lower case.
 create or replace function rdq._both_cases(sign text) returns text
 language plpgsql stable
 as $$
@@ -14821,8 +14450,7 @@ begin
 end
 $$;
 
-comment on function rdq._both_cases(text) is 'Returns a character, followed by its upper and lower case.';
-
+-- Returns a regular expression for the matches that have at least this extent.
 create or replace function rdq._term_regex(terms text[], extent text) returns text
 language sql stable
 as $$
@@ -14839,8 +14467,8 @@ as $$
   ) s (signs)
 $$;
 
-comment on function rdq._term_regex(text[], text) is 'Returns a regular expression for the matches that have at least this extent.';
-
+-- Returns the constraint that nothing goes on before a term's first character, or after its last. Null if that is no letter or
+-- digit.
 create or replace function rdq._term_edge(term text, extent text, is_end boolean) returns text
 language plpgsql stable
 as $$
@@ -14890,9 +14518,7 @@ begin
 end
 $$;
 
-comment on function rdq._term_edge(text, text, boolean) is
-'Returns the constraint that nothing goes on before a term''s first character, or after its last. Null if that is no letter or digit.';
-
+-- Returns a regular expression for any one of these characters, in any spelling.
 create or replace function rdq._sign_pattern(sign text) returns text
 language sql stable
 as $$
@@ -14914,8 +14540,7 @@ as $$
   ) end
 $$;
 
-comment on function rdq._sign_pattern(text) is 'Returns a regular expression for any one of these characters, in any spelling.';
-
+-- Returns bytes as text. If they are not UTF-8, those beyond ASCII are escaped.
 create or replace function rdq._readable(content bytea) returns text
 language plpgsql immutable strict
 as $$
@@ -14924,8 +14549,7 @@ begin
 end
 $$;
 
-comment on function rdq._readable(bytea) is 'Returns bytes as text. If they are not UTF-8, those beyond ASCII are escaped.';
-
+-- Tells whether bytes contain a term, given its _term_sieves() and _term_regex().
 create or replace function rdq._has(content bytea, sieves bytea[], pattern text) returns boolean
 language sql stable
 -- Inlined.
@@ -14935,14 +14559,11 @@ return case
   else false
 end;
 
-comment on function rdq._has(bytea, bytea[], text) is 'Tells whether bytes contain a term, given its _term_sieves() and _term_regex().';
-
+-- Tells whether a text contains a term.
 create or replace function rdq._has(content text, sieves bytea[], pattern text) returns boolean
 language sql stable
 -- Inlined.
 return rdq._has(convert_to(content, 'UTF8'), sieves, pattern);
-
-comment on function rdq._has(text, bytea[], text) is 'Tells whether a text contains a term.';
 
 -- Where: the filter that selects tasks by fields of their payloads and headers. base/path.sql has the language of its paths.
 --
@@ -14952,6 +14573,7 @@ comment on function rdq._has(text, bytea[], text) is 'Tells whether a text conta
 -- What is typed is understood, or refused by name. _conditions() refuses what it can tell from the text, and _field_warnings() what
 -- only the payloads show. A field that no task has may be misspelt or really missing, so it stops only a run that destroys.
 
+-- Translates the filter "where" into a test of a _document(). Refuses (RD002) an invalid one.
 create or replace function rdq._where_path(conditions text) returns jsonpath
 language plpgsql immutable strict
 as $$
@@ -14960,8 +14582,7 @@ begin
 end
 $$;
 
-comment on function rdq._where_path(text) is 'Translates the filter "where" into a test of a _document(). Refuses (RD002) an invalid one.';
-
+-- Returns the conditions of a "where", each with its field as typed, that field's _field_path(), and what _read_value() says.
 create or replace function rdq._conditions(conditions text)
 returns table (field text, path jsonb, shape text, meanings jsonb, bare text)
 language plpgsql immutable strict
@@ -14998,9 +14619,7 @@ begin
 end
 $$;
 
-comment on function rdq._conditions(text) is
-'Returns the conditions of a "where", each with its field as typed, that field''s _field_path(), and what _read_value() says.';
-
+-- Returns the steps from a _document() to a field, whose "$." may be left out.
 create or replace function rdq._field_path(field text) returns jsonb
 language plpgsql immutable strict
 as $$
@@ -15026,8 +14645,8 @@ begin
 end
 $$;
 
-comment on function rdq._field_path(text) is 'Returns the steps from a _document() to a field, whose "$." may be left out.';
-
+-- Reads the value of a condition: a shape such as (absent), or the JSON values that it may mean. One in quotes is a text. A bare
+-- one is the number, boolean or null that it spells, or else or also a text.
 create or replace function rdq._read_value(field text, value text, rest text, out shape text, out meanings jsonb, out bare text)
 language plpgsql immutable
 as $$
@@ -15055,10 +14674,7 @@ begin
 end
 $$;
 
-comment on function rdq._read_value(text, text, text) is
-'Reads the value of a condition: a shape such as (absent), or the JSON values that it may mean. One in quotes is a text. A bare
-one is the number, boolean or null that it spells, or else or also a text.';
-
+-- Refuses (RD002) a "where" that cannot be read.
 create or replace function rdq._refuse_where(problem text) returns void
 language plpgsql stable
 as $$
@@ -15069,8 +14685,7 @@ begin
 end
 $$;
 
-comment on function rdq._refuse_where(text) is 'Refuses (RD002) a "where" that cannot be read.';
-
+-- Returns the jsonpath, in lax mode, of the values at a _field_path().
 create or replace function rdq._values_at(path jsonb) returns text
 language plpgsql immutable strict
 as $$
@@ -15084,15 +14699,13 @@ begin
 end
 $$;
 
-comment on function rdq._values_at(jsonb) is 'Returns the jsonpath, in lax mode, of the values at a _field_path().';
-
+-- Extends a jsonpath to the elements of its arrays, and of arrays in those, four deep.
 create or replace function rdq._past_arrays(expression text) returns text
 language sql immutable
 -- In lax mode, [*] leaves what is no array as it is.
 return expression || '[*][*][*][*]';
 
-comment on function rdq._past_arrays(text) is 'Extends a jsonpath to the elements of its arrays, and of arrays in those, four deep.';
-
+-- Returns the test whether a field may be in what is redacted, or is beyond _past_arrays().
 create or replace function rdq._unknown_at(path jsonb) returns text
 language plpgsql immutable strict
 as $$
@@ -15109,8 +14722,8 @@ begin
 end
 $$;
 
-comment on function rdq._unknown_at(jsonb) is 'Returns the test whether a field may be in what is redacted, or is beyond _past_arrays().';
-
+-- Returns a condition as a jsonpath predicate. Nothing is known of a redacted value: not its type, and not that a field is
+-- absent from it.
 create or replace function rdq._field_test(path jsonb, shape text, meanings jsonb) returns text
 language plpgsql immutable
 as $$
@@ -15137,9 +14750,7 @@ begin
 end
 $$;
 
-comment on function rdq._field_test(jsonb, text, jsonb) is
-'Returns a condition as a jsonpath predicate. Nothing is known of a redacted value: not its type, and not that a field is absent from it.';
-
+-- Refuses (RD002) a "where" that its queue's payloads show to be a mistake, and warns if it may be one. No task has absent_path.
 create or replace function rdq._field_warnings(filter jsonb) returns table (warning text, absent_path jsonb)
 language plpgsql stable
 as $$
@@ -15197,9 +14808,8 @@ begin
 end
 $$;
 
-comment on function rdq._field_warnings(jsonb) is
-'Refuses (RD002) a "where" that its queue''s payloads show to be a mistake, and warns if it may be one. No task has absent_path.';
-
+-- Reads _examples(), at most 8 MiB of each source, until one passes a test (the finding "found") or has the field "redacted".
+-- Else it tells which type the field had, how many tasks it has read, and whether those were all that have not succeeded.
 create or replace function rdq._look_for(filter jsonb, path jsonb, test text, out finding text, out type text, out tasks integer, out is_all boolean)
 language plpgsql stable strict
 as $$
@@ -15236,10 +14846,8 @@ begin
 end
 $$;
 
-comment on function rdq._look_for(jsonb, jsonb, text) is
-'Reads _examples(), at most 8 MiB of each source, until one passes a test (the finding "found") or has the field "redacted". Else it
-tells which type the field had, how many tasks it has read, and whether those were all that have not succeeded.';
-
+-- Returns some tasks of a filter's queue, from the indexes that begin with the queue: those that are "dead", "succeeded", "live" or
+-- "archived", or the dead letters "matching" its other conditions.
 create or replace function rdq._examples(filter jsonb, source text, most integer) returns uuid[]
 language plpgsql stable
 set enable_seqscan = off
@@ -15273,10 +14881,7 @@ begin
 end
 $$;
 
-comment on function rdq._examples(jsonb, text, integer) is
-'Returns some tasks of a filter''s queue, from the indexes that begin with the queue: those that are "dead", "succeeded", "live" or
-"archived", or the dead letters "matching" its other conditions.';
-
+-- Returns the "headers" of a task, and as "$" its redacted payload if that is JSON.
 create or replace function rdq._document(task_id uuid) returns jsonb
 language plpgsql stable
 set enable_seqscan = off
@@ -15297,8 +14902,7 @@ begin
 end
 $$;
 
-comment on function rdq._document(uuid) is 'Returns the "headers" of a task, and as "$" its redacted payload if that is JSON.';
-
+-- Hides the "where" of a stored filter from those who may not see payloads.
 create or replace function rdq._shown_filter(filter jsonb) returns jsonb
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -15309,28 +14913,25 @@ as $$
   end
 $$;
 
-comment on function rdq._shown_filter(jsonb) is 'Hides the "where" of a stored filter from those who may not see payloads.';
-
+-- Returns the text that stands for what was erased.
 create or replace function rdq._erasure_mark() returns text
 language sql immutable
 return '[erased]';
 
-comment on function rdq._erasure_mark() is 'Returns the text that stands for what was erased.';
-
+-- Returns a filter whose "where" has its fields and not their values. A purge keeps only that, or it would record what it was
+-- to delete.
 create or replace function rdq._without_values(filter jsonb) returns jsonb
 language sql stable
 return case when filter ->> 'where' is null then filter else filter || jsonb_build_object('where', (
   select string_agg(c.field || '=' || coalesce('(' || c.shape || ')', rdq._erasure_mark()), ' and ') from rdq._conditions(filter ->> 'where') c
 )) end;
 
-comment on function rdq._without_values(jsonb) is
-'Returns a filter whose "where" has its fields and not their values. A purge keeps only that, or it would record what it was to delete.';
-
 -- Filter: what the conditions on dead letters mean, and which are refused.
 --
 -- Lists, groups and runs take the same filter, so an operator sees exactly what an action will change. A filter
 -- reads only the tickets of dead letters, unless it has a condition on payloads ("where", where.sql).
 
+-- Returns the keys of a filter, with the kinds of their values.
 create or replace function rdq._filter_kinds() returns jsonb
 language sql immutable
 return '{
@@ -15338,8 +14939,7 @@ return '{
   "lane": "text", "message": "text", "since": "date or time", "until": "date or time", "redrive_id": "uuid", "task_ids": "list of uuids",
   "cause": "text", "fingerprints": "array", "where": "text"}'::jsonb;
 
-comment on function rdq._filter_kinds() is 'Returns the keys of a filter, with the kinds of their values.';
-
+-- Returns a filter that a caller has written in the form that _matches() takes. Refuses (RD002) an invalid one.
 create or replace function rdq._read_filter(filter jsonb) returns jsonb
 language plpgsql stable
 as $$
@@ -15386,9 +14986,7 @@ begin
 end
 $$;
 
-comment on function rdq._read_filter(jsonb) is
-'Returns a filter that a caller has written in the form that _matches() takes. Refuses (RD002) an invalid one.';
-
+-- Returns the keys cause and fingerprints of a filter. It looks up the fingerprints of a cause, unless they are given.
 create or replace function rdq._read_cause(queue text, cause text, fingerprints jsonb) returns jsonb
 language plpgsql stable
 as $$
@@ -15414,9 +15012,7 @@ begin
 end
 $$;
 
-comment on function rdq._read_cause(text, text, jsonb) is
-'Returns the keys cause and fingerprints of a filter. It looks up the fingerprints of a cause, unless they are given.';
-
+-- Refuses (RD002) an element that is not a whole fingerprint.
 create or replace function rdq._check_fingerprints(fingerprints text[]) returns void
 language plpgsql immutable
 as $$
@@ -15432,8 +15028,8 @@ begin
 end
 $$;
 
-comment on function rdq._check_fingerprints(text[]) is 'Refuses (RD002) an element that is not a whole fingerprint.';
-
+-- Returns a filter over dead letters as JSON. Refuses (RD002) one that can never match, for example because a class
+-- is misspelt.
 create or replace function rdq._filter(
   queue text,
   handler text,
@@ -15476,18 +15072,15 @@ begin
 end
 $$;
 
-comment on function rdq._filter(text, text, text, text, text, text, timestamptz, timestamptz) is
-'Returns a filter over dead letters as JSON. Refuses (RD002) one that can never match, for example because a class
-is misspelt.';
-
+-- Reads the filter of a query, and completes it as _visible() does.
 create or replace function rdq._visible_filter(filter jsonb) returns jsonb
 language sql stable
 as $$
   select rdq._visible(f.checked, (f.checked ->> 'redrive_id')::uuid) from rdq._read_filter(filter) f (checked)
 $$;
 
-comment on function rdq._visible_filter(jsonb) is 'Reads the filter of a query, and completes it as _visible() does.';
-
+-- Completes the filter of a query. Refuses what does not exist (RD001, RD003), because an empty result would look
+-- like good news, and a queue that the caller may not see (RD007).
 create or replace function rdq._visible(filter jsonb, redrive_id uuid default null) returns jsonb
 language plpgsql stable
 as $$
@@ -15505,29 +15098,22 @@ begin
 end
 $$;
 
-comment on function rdq._visible(jsonb, uuid) is
-'Completes the filter of a query. Refuses what does not exist (RD001, RD003), because an empty result would look
-like good news, and a queue that the caller may not see (RD007).';
-
+-- Returns the ids that a filter lists.
 create or replace function rdq._task_ids(filter jsonb) returns uuid[]
 language sql immutable
 return array(select jsonb_array_elements_text(filter -> 'task_ids')::uuid);
 
-comment on function rdq._task_ids(jsonb) is 'Returns the ids that a filter lists.';
-
+-- Returns the fingerprints that a filter lists.
 create or replace function rdq._fingerprints(filter jsonb) returns text[]
 language sql immutable parallel safe
 return array(select jsonb_array_elements_text(filter -> 'fingerprints'));
 
-comment on function rdq._fingerprints(jsonb) is 'Returns the fingerprints that a filter lists.';
-
+-- Returns the one fingerprint that a filter allows, or null. dead_by_fingerprint then has the matches in the order of their deaths.
 create or replace function rdq._only_fingerprint(filter jsonb) returns text
 language sql immutable parallel safe
 return coalesce(filter ->> 'fingerprint', case when filter -> 'fingerprints' -> 1 is null then filter -> 'fingerprints' ->> 0 end);
 
-comment on function rdq._only_fingerprint(jsonb) is
-'Returns the one fingerprint that a filter allows, or null. dead_by_fingerprint then has the matches in the order of their deaths.';
-
+-- Returns since or until of a filter.
 create or replace function rdq._bound(filter jsonb, key text) returns timestamptz
 language plpgsql immutable parallel safe
 -- A cast is only stable, so it would be repeated for each row. The times in a filter have an offset from UTC.
@@ -15537,8 +15123,7 @@ begin
 end
 $$;
 
-comment on function rdq._bound(jsonb, text) is 'Returns since or until of a filter.';
-
+-- The part of _matches() that also applies to counts of deaths.
 create or replace function rdq._cause_matches(
   filter jsonb, queue text, handler text, error_type text, error_class text, reason text, fingerprint text
 ) returns boolean
@@ -15554,9 +15139,8 @@ return (filter ->> 'queue' is null or queue collate "C" = filter ->> 'queue')
   -- A cancel is no cause.
   and (filter ->> 'cause' is null or filter ? 'dead_reason' or reason collate "C" <> 'CANCELLED');
 
-comment on function rdq._cause_matches(jsonb, text, text, text, text, text, text) is
-'The part of _matches() that also applies to counts of deaths.';
-
+-- Tells whether a dead letter matches a filter, and its queue matches patterns. Only this function defines what a
+-- filter means.
 create or replace function rdq._matches(letter rdq.dead, filter jsonb, patterns text[]) returns boolean
 language sql stable
 -- Inlined. With a custom plan, the planner drops the conditions that the filter does not have, and chooses the index by
@@ -15575,16 +15159,12 @@ return rdq._cause_matches(filter, letter.queue, letter.handler, letter.error_typ
   and not filter ? 'selection'
   and (not filter ? 'where' or (rdq._document(letter.task_id) @@ rdq._where_path(filter ->> 'where')) is true);
 
-comment on function rdq._matches(rdq.dead, jsonb, text[]) is
-'Tells whether a dead letter matches a filter, and its queue matches patterns. Only this function defines what a
-filter means.';
-
+-- Returns the ids that a lane of this name has in each queue.
 create or replace function rdq._lane_ids(lane text) returns uuid[]
 language sql stable
 return array(select rdq._lane_id(q.queue, lane) from rdq.queue q);
 
-comment on function rdq._lane_ids(text) is 'Returns the ids that a lane of this name has in each queue.';
-
+-- Returns the dead letters that match a filter, in the queues that match patterns.
 create or replace function rdq._dead_matching(filter jsonb, patterns text[]) returns setof rdq.dead
 language sql stable
 -- Inlined. It means no more than _matches(), and helps the planner to an index.
@@ -15602,15 +15182,12 @@ as $$
     and (not filter ? 'since' or d.dead_at < 'infinity')
 $$;
 
-comment on function rdq._dead_matching(jsonb, text[]) is
-'Returns the dead letters that match a filter, in the queues that match patterns.';
-
+-- Narrows a filter to what died before a time, if one is given.
 create or replace function rdq._until(filter jsonb, at timestamptz) returns jsonb
 language sql stable
 return case when at < coalesce(rdq._bound(filter, 'until'), 'infinity') then filter || jsonb_build_object('until', at) else filter end;
 
-comment on function rdq._until(jsonb, timestamptz) is 'Narrows a filter to what died before a time, if one is given.';
-
+-- Removes the time limits that exclude no dead letter from a filter, so that less has to be read.
 create or replace function rdq._without_idle_bounds(filter jsonb) returns jsonb
 language plpgsql stable
 set enable_seqscan = off
@@ -15634,9 +15211,7 @@ begin
 end
 $$;
 
-comment on function rdq._without_idle_bounds(jsonb) is
-'Removes the time limits that exclude no dead letter from a filter, so that less has to be read.';
-
+-- Returns the queues in which a filter and patterns can match; null means all queues.
 create or replace function rdq._queues_within(filter jsonb, patterns text[]) returns text[]
 language sql stable
 return case
@@ -15647,9 +15222,7 @@ return case
   else array(select q.queue from rdq.queue q where q.queue like any (patterns))
 end;
 
-comment on function rdq._queues_within(jsonb, text[]) is
-'Returns the queues in which a filter and patterns can match; null means all queues.';
-
+-- Tells whether the matches of a filter are best counted in dead_by_cause.
 create or replace function rdq._counts_in_index(filter jsonb) returns boolean
 language sql stable
 -- An index entry whose page was not vacuumed since it changed costs a look into the table. If most do, reading the table
@@ -15662,8 +15235,7 @@ return not filter ?| '{since,until,lane,message,redrive_id,task_ids,where}' and 
   )
 );
 
-comment on function rdq._counts_in_index(jsonb) is 'Tells whether the matches of a filter are best counted in dead_by_cause.';
-
+-- Counts the matching dead letters by the columns of dead_by_cause, if _counts_in_index() holds.
 create or replace function rdq._causes_counted(filter jsonb, patterns text[])
 returns table (
   queue text, fingerprint text, reason text, error_class text, code_version text, handler text, error_type text, size bigint
@@ -15690,19 +15262,15 @@ begin
 end
 $$;
 
-comment on function rdq._causes_counted(jsonb, text[]) is
-'Counts the matching dead letters by the columns of dead_by_cause, if _counts_in_index() holds.';
-
 -- Bulk: what lists, exports and runs share to look at many tasks at once.
 
+-- Narrows a filter to what a redrive takes: no cancelled task, unless the filter asks for it by reason or id.
 create or replace function rdq._redrivable(filter jsonb) returns jsonb
 language sql immutable
 -- A cancelled task keeps the fingerprint, class and type of its last failure, so these cannot tell it from the others.
 return case when filter ?| '{dead_reason,task_ids}' then filter else filter || '{"except_reason": "CANCELLED"}' end;
 
-comment on function rdq._redrivable(jsonb) is
-'Narrows a filter to what a redrive takes: no cancelled task, unless the filter asks for it by reason or id.';
-
+-- Returns the matching dead letters that died first.
 create or replace function rdq._oldest_dead(filter jsonb, patterns text[], max_rows integer) returns setof uuid
 language plpgsql stable
 set enable_seqscan = off
@@ -15721,8 +15289,7 @@ begin
 end
 $$;
 
-comment on function rdq._oldest_dead(jsonb, text[], integer) is 'Returns the matching dead letters that died first.';
-
+-- Refuses (RD002) what is no list of up to a million ids, and says if it is empty.
 create or replace function rdq._check_ids(task_ids uuid[]) returns void
 language plpgsql stable
 as $$
@@ -15739,8 +15306,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_ids(uuid[]) is 'Refuses (RD002) what is no list of up to a million ids, and says if it is empty.';
-
+-- Locks the queues in which a selection can match for the caller. Waits up to five seconds, then refuses (RD010).
 create or replace function rdq._lock_selected_queues(selection jsonb) returns void
 language plpgsql
 set lock_timeout = '5s'
@@ -15759,9 +15325,7 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._lock_selected_queues(jsonb) is
-'Locks the queues in which a selection can match for the caller. Waits up to five seconds, then refuses (RD010).';
-
+-- Refuses an action because of the state that a task is in (RD004), or because it no longer exists (RD003).
 create or replace function rdq._refuse_state(task_id uuid, hint text) returns void
 language plpgsql
 as $$
@@ -15776,19 +15340,15 @@ begin
 end
 $$;
 
-comment on function rdq._refuse_state(uuid, text) is
-'Refuses an action because of the state that a task is in (RD004), or because it no longer exists (RD003).';
-
+-- Tells whether a caller with these queues may see a run of any verb. Views call it with their reader's rights, so under
+-- another name it would lack the grants that were made by hand.
 create or replace function rdq._may_see_redrive(queues text[], filter jsonb, patterns text[]) returns boolean
 language sql immutable
 -- A caller may see it if it may act in its queue, or in every queue in which its creator could.
 return patterns is null or '%' = any (patterns) or coalesce(queues <@ patterns, false)
   or coalesce((filter ->> 'queue') like any (patterns), false);
 
-comment on function rdq._may_see_redrive(text[], jsonb, text[]) is
-'Tells whether a caller with these queues may see a run of any verb. Views call it with their reader''s rights, so under another name it
-would lack the grants that were made by hand.';
-
+-- Returns a run. Refuses (RD003) one that does not exist, has another verb than the given one, or that the caller may not see.
 create or replace function rdq._run(run_id uuid, capability text, verb text default null) returns rdq.run
 language plpgsql stable
 as $$
@@ -15804,9 +15364,6 @@ begin
   return run;
 end
 $$;
-
-comment on function rdq._run(uuid, text, text) is
-'Returns a run. Refuses (RD003) one that does not exist, has another verb than the given one, or that the caller may not see.';
 
 -- Dead letters: lists what could not be done, newest first.
 --
@@ -15896,6 +15453,7 @@ cross join lateral (select t.created_at, t.lane from rdq.task t where t.id = d.t
 
 comment on view rdq._dead_letter is 'Shows dead letters as people see them, but in all queues.';
 
+-- Raises a notice if a list has reached its default limit.
 create or replace function rdq._say_if_cut(listed bigint, max_rows integer, default_rows integer default 100) returns void
 language plpgsql stable
 as $$
@@ -15907,14 +15465,12 @@ begin
 end
 $$;
 
-comment on function rdq._say_if_cut(bigint, integer, integer) is 'Raises a notice if a list has reached its default limit.';
-
+-- Returns the place of a task in a list, as the column page has it.
 create or replace function rdq._page(at timestamptz, task_id uuid) returns text
 language sql stable
 return (to_jsonb(at) #>> '{}') || ' ' || task_id;
 
-comment on function rdq._page(timestamptz, uuid) is 'Returns the place of a task in a list, as the column page has it.';
-
+-- Reads what _page() has written. Refuses (RD002) any other text.
 create or replace function rdq._page_end(after text, out at timestamptz, out task_id uuid)
 language plpgsql stable
 as $$
@@ -15928,8 +15484,7 @@ exception when data_exception then
 end
 $$;
 
-comment on function rdq._page_end(text) is 'Reads what _page() has written. Refuses (RD002) any other text.';
-
+-- Returns at most max_rows matching dead letters that are older than the end of the previous page, newest first.
 create or replace function rdq._newest_dead(
   filter jsonb, patterns text[], max_rows integer, after_at timestamptz default null, after_id uuid default null
 ) returns setof rdq.dead
@@ -15974,9 +15529,7 @@ begin
 end
 $$;
 
-comment on function rdq._newest_dead(jsonb, text[], integer, timestamptz, uuid) is
-'Returns at most max_rows matching dead letters that are older than the end of the previous page, newest first.';
-
+-- Returns a page of matching dead letters from among the newest before a cursor, or null if it has given up.
 create or replace function rdq._walk_back(filter jsonb, patterns text[], before_at timestamptz, before_id uuid, max_rows integer)
 returns rdq.dead[]
 language plpgsql stable
@@ -16025,9 +15578,7 @@ begin
 end
 $$;
 
-comment on function rdq._walk_back(jsonb, text[], timestamptz, uuid, integer) is
-'Returns a page of matching dead letters from among the newest before a cursor, or null if it has given up.';
-
+-- Returns the dead letters with a fingerprint that died until a time, newest first.
 create or replace function rdq._newest_of_cause(fingerprint text, until_at timestamptz, looks integer) returns setof rdq.dead
 language sql stable
 -- Inlined. The condition is not an equality, so that only dead_by_fingerprint has this order.
@@ -16038,9 +15589,6 @@ as $$
   order by d.fingerprint desc, d.dead_at desc, d.task_id desc
   limit looks
 $$;
-
-comment on function rdq._newest_of_cause(text, timestamptz, integer) is
-'Returns the dead letters with a fingerprint that died until a time, newest first.';
 
 create or replace view rdq.dead_letters with (security_barrier) as
 select l.*
@@ -16056,6 +15604,7 @@ payload too. `redrive_id` is the bulk redrive after which the task died again, i
 
 -- Archived letters: lists the dead letters that were put aside. actions/archive.sql moves them.
 
+-- Returns an archived ticket as _matches() takes it.
 create or replace function rdq._letter(ticket rdq.archived) returns rdq.dead
 language sql immutable parallel safe
 -- Built by position, because only that is inlined, so that a condition on a field can use an index. If rdq.dead gains a
@@ -16066,8 +15615,7 @@ return row(
   ticket.blocks
 )::rdq.dead;
 
-comment on function rdq._letter(rdq.archived) is 'Returns an archived ticket as _matches() takes it.';
-
+-- Returns the archived dead letters that match a filter, in the queues that match patterns.
 create or replace function rdq._archived_matching(filter jsonb, patterns text[]) returns setof rdq.archived
 language sql stable
 -- Inlined, and written like _dead_matching().
@@ -16077,9 +15625,6 @@ as $$
   where rdq._matches(rdq._letter(a), filter - 'lane', patterns)
     and (filter ->> 'lane' is null or a.lane_id = any ((select rdq._lane_ids(filter ->> 'lane'))::uuid[]))
 $$;
-
-comment on function rdq._archived_matching(jsonb, text[]) is
-'Returns the archived dead letters that match a filter, in the queues that match patterns.';
 
 create or replace function rdq.archived_letters(filter jsonb default '{}', max_rows integer default 100, after text default null)
 returns table (
@@ -16197,6 +15742,7 @@ the newest 100,000 tasks, dead letters, archived ones and runs each. Capitals, s
 
 Errors: RD002 (also if several ids match), RD003.';
 
+-- Returns the newest tasks and runs whose ids end with these digits, which are at most 12.
 create or replace function rdq._ids_ending(digits text, patterns text[]) returns table (kind text, id uuid, queue text)
 language plpgsql stable
 set enable_seqscan = off
@@ -16231,15 +15777,12 @@ begin
 end
 $$;
 
-comment on function rdq._ids_ending(text, text[]) is
-'Returns the newest tasks and runs whose ids end with these digits, which are at most 12.';
-
+-- Tells whether a text is the beginning of a fingerprint; null for null.
 create or replace function rdq._is_shortened(fingerprint text) returns boolean
 language sql immutable
 return fingerprint collate "C" ~ '^[0-9a-f]{4,15}$';
 
-comment on function rdq._is_shortened(text) is 'Tells whether a text is the beginning of a fingerprint; null for null.';
-
+-- Completes the shortened fingerprint of a filter, from the dead letters, archived or not, of the queues in which it can match.
 create or replace function rdq._full_fingerprint(filter jsonb, patterns text[]) returns text
 language plpgsql stable
 set enable_seqscan = off
@@ -16279,9 +15822,7 @@ begin
 end
 $$;
 
-comment on function rdq._full_fingerprint(jsonb, text[]) is
-'Completes the shortened fingerprint of a filter, from the dead letters, archived or not, of the queues in which it can match.';
-
+-- Returns the one match of a prefix. Refuses none (RD003) and several (RD002).
 create or replace function rdq._only_match(what text, prefix text, matches text[]) returns text
 language plpgsql immutable
 as $$
@@ -16298,9 +15839,6 @@ begin
   return matches[1];
 end
 $$;
-
-comment on function rdq._only_match(text, text, text[]) is
-'Returns the one match of a prefix. Refuses none (RD003) and several (RD002).';
 
 -- The envelope: a task with its whole history, as one JSON object. import.sql reads it back.
 --
@@ -16444,12 +15982,12 @@ its last row as `after`, until no row is returned. `is_whole` is false if someth
 A task that is too large for `rdq.envelope`, or for a line of 250 million characters, is not whole either: its row has the
 brief envelope, which lacks the key `attempts`. Errors: RD001, RD002, RD003, RD007.';
 
+-- Tells whether an envelope has all of its task.
 create or replace function rdq._is_whole(envelope jsonb) returns boolean
 language sql immutable
 return envelope ?& '{payload,attempts}' and not envelope ?| '{redacted,withheld}';
 
-comment on function rdq._is_whole(jsonb) is 'Tells whether an envelope has all of its task.';
-
+-- Returns the keys of an envelope that need rights of their own, and in withheld the names of those that the caller lacks.
 create or replace function rdq._guarded_fields(task rdq.task, life integer) returns jsonb
 language plpgsql stable
 as $$
@@ -16480,9 +16018,6 @@ begin
   return fields || case when withheld is null then '{}' else jsonb_build_object('withheld', withheld) end;
 end
 $$;
-
-comment on function rdq._guarded_fields(rdq.task, integer) is
-'Returns the keys of an envelope that need rights of their own, and in withheld the names of those that the caller lacks.';
 
 -- Import: stores tasks from their envelopes, as they were.
 --
@@ -16578,6 +16113,7 @@ have been deleted since, and if the import would park tasks that a purge has fre
 
 Errors: RD001, RD002, RD004, RD005, RD007, RD010, RD011.';
 
+-- Refuses (RD002) an object whose keys do not have these kinds of values. A kind that ends in ? may be null or missing.
 create or replace function rdq._check_kinds(path text, given jsonb, kinds jsonb) returns void
 language plpgsql stable
 as $$
@@ -16593,9 +16129,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_kinds(text, jsonb, jsonb) is
-'Refuses (RD002) an object whose keys do not have these kinds of values. A kind that ends in ? may be null or missing.';
-
+-- Refuses (RD002) what is not a whole envelope of version 1. Ignores unknown keys.
 create or replace function rdq._check_envelope(envelope jsonb) returns void
 language plpgsql stable
 as $$
@@ -16643,8 +16177,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_envelope(jsonb) is 'Refuses (RD002) what is not a whole envelope of version 1. Ignores unknown keys.';
-
+-- Refuses (RD002) an envelope whose attempts, status and dead letter cannot be.
 create or replace function rdq._check_history(envelope jsonb) returns void
 language plpgsql stable
 as $$
@@ -16700,8 +16233,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_history(jsonb) is 'Refuses (RD002) an envelope whose attempts, status and dead letter cannot be.';
-
+-- Decodes a value of an envelope. Refuses (RD002) what is not base64.
 create or replace function rdq._enveloped_bytes(envelope jsonb, path text[]) returns bytea
 language plpgsql stable
 as $$
@@ -16714,8 +16246,8 @@ exception when data_exception then
 end
 $$;
 
-comment on function rdq._enveloped_bytes(jsonb, text[]) is 'Decodes a value of an envelope. Refuses (RD002) what is not base64.';
-
+-- Stores the task of an envelope, or returns false if it exists. Refuses (RD002, RD005, RD011) an invalid task, or the id of
+-- other work.
 create or replace function rdq._import_task(envelope jsonb) returns boolean
 language plpgsql
 -- Runs with the settings of import_tasks().
@@ -16765,9 +16297,7 @@ begin
 end
 $$;
 
-comment on function rdq._import_task(jsonb) is
-'Stores the task of an envelope, or returns false if it exists. Refuses (RD002, RD005, RD011) an invalid task, or the id of other work.';
-
+-- Stores the attempts and the ticket of a task that was just imported. Refuses (RD001, RD004) one that cannot be kept as it is.
 create or replace function rdq._import_state(envelope jsonb, allow_pending boolean) returns void
 language plpgsql
 -- Runs with the settings of import_tasks().
@@ -16833,9 +16363,8 @@ begin
 end
 $$;
 
-comment on function rdq._import_state(jsonb, boolean) is
-'Stores the attempts and the ticket of a task that was just imported. Refuses (RD001, RD004) one that cannot be kept as it is.';
-
+-- Of tasks that were just imported into strict lanes: skips the dead letters that their lanes have passed or may have, and
+-- refuses (RD004) a waiting task that was overtaken. Refuses (RD010) if a claim keeps a lane for five seconds.
 create or replace function rdq._rejoin_lanes(task_ids uuid[]) returns void
 language plpgsql
 -- Runs with the settings of import_tasks().
@@ -16888,10 +16417,7 @@ begin
 end
 $$;
 
-comment on function rdq._rejoin_lanes(uuid[]) is
-'Of tasks that were just imported into strict lanes: skips the dead letters that their lanes have passed or may have, and
-refuses (RD004) a waiting task that was overtaken. Refuses (RD010) if a claim keeps a lane for five seconds.';
-
+-- Returns the highest seq that has run in a lane since a time, or any above enough; null if none has.
 create or replace function rdq._reached_seq(queue text, lane_id uuid, since timestamptz, enough bigint) returns bigint
 language plpgsql stable
 -- Runs with the settings of import_tasks().
@@ -16919,9 +16445,8 @@ begin
 end
 $$;
 
-comment on function rdq._reached_seq(text, uuid, timestamptz, bigint) is
-'Returns the highest seq that has run in a lane since a time, or any above enough; null if none has.';
-
+-- Returns up to when a queue may have had successes that its lanes no longer show, and when dead letters may last have been
+-- deleted in it. Each is null if nothing of the kind has happened since the given time.
 create or replace function rdq._last_deletions(queue text, since timestamptz, out success_at timestamptz, out letter_at timestamptz)
 language plpgsql stable
 -- Runs with the settings of import_tasks().
@@ -16944,10 +16469,6 @@ begin
   where a.queue = _last_deletions.queue and a.at > since and (a.action in ('retention', 'drain') or rdq.audit_verb(a.action) = 'purge');
 end
 $$;
-
-comment on function rdq._last_deletions(text, timestamptz) is
-'Returns up to when a queue may have had successes that its lanes no longer show, and when dead letters may last have been
-deleted in it. Each is null if nothing of the kind has happened since the given time.';
 
 -- Causes: counts dead letters by their fingerprint, which those with the same cause share, and by other keys.
 --
@@ -17114,6 +16635,7 @@ millions.
 
 Errors: RD001, RD002, RD003, RD007.';
 
+-- Returns the rows of dlq_groups(), from what _count_groups() has counted for the same filter and patterns.
 create or replace function rdq._dead_letter_groups(filter jsonb, patterns text[], counts jsonb)
 returns table (
   fingerprint text,
@@ -17167,9 +16689,8 @@ begin
 end
 $$;
 
-comment on function rdq._dead_letter_groups(jsonb, text[], jsonb) is
-'Returns the rows of dlq_groups(), from what _count_groups() has counted for the same filter and patterns.';
-
+-- Counts all matching dead letters in one pass, by fingerprint, queue, reason, error_class and code_version. The
+-- fingerprint is null for the groups that are not on this page.
 create or replace function rdq._count_groups(filter jsonb, patterns text[], max_rows integer, after text) returns setof jsonb
 language plpgsql stable rows 1
 -- Returns a set of one row, because only "return query" may use parallel workers in every version.
@@ -17219,16 +16740,12 @@ begin
 end
 $$;
 
-comment on function rdq._count_groups(jsonb, text[], integer, text) is
-'Counts all matching dead letters in one pass, by fingerprint, queue, reason, error_class and code_version. The
-fingerprint is null for the groups that are not on this page.';
-
+-- Tells whether a cause whose last death was at this time is growing.
 create or replace function rdq._is_growing(last_dead_at timestamptz) returns boolean
 language sql volatile
 return last_dead_at > clock_timestamp() - interval '5 minutes';
 
-comment on function rdq._is_growing(timestamptz) is 'Tells whether a cause whose last death was at this time is growing.';
-
+-- Returns when the first and the last matching dead letter of a group died, unless that is given, and which one is the last.
 create or replace function rdq._group_ends(
   fingerprint text, queues text[], reasons text[], size bigint, filter jsonb, patterns text[],
   inout first_at timestamptz, inout last_at timestamptz, out task_id uuid, out handler text, out error_type text, out message text
@@ -17268,9 +16785,6 @@ begin
 end
 $$;
 
-comment on function rdq._group_ends(text, text[], text[], bigint, jsonb, text[], timestamptz, timestamptz) is
-'Returns when the first and the last matching dead letter of a group died, unless that is given, and which one is the last.';
-
 -- Preview: what is inside a group of dead letters, so that nobody deletes or sends what its fingerprint hides.
 --
 -- A group shows its most frequent messages and lanes, and counts the others. Messages are told apart by the words that
@@ -17309,6 +16823,8 @@ comment on function rdq.dlq_recent(text[]) is
 'Shows what is in some causes without counting them. For each fingerprint that has dead letters, it reads the newest 250,
 and returns their messages and lanes as `rdq.dlq_groups` does. `cut` is true if there may be more. Errors: RD002, RD003.';
 
+-- Returns the hundred largest groups of the matching dead letters with their contents, as a dry run shows them, and
+-- the counts of _count_groups().
 create or replace function rdq._preview(filter jsonb, patterns text[], out groups jsonb, out counts jsonb)
 language plpgsql stable
 set enable_nestloop = on
@@ -17332,10 +16848,7 @@ begin
 end
 $$;
 
-comment on function rdq._preview(jsonb, text[]) is
-'Returns the hundred largest groups of the matching dead letters with their contents, as a dry run shows them, and
-the counts of _count_groups().';
-
+-- Adds the ids of the matches to a filter with a rare message, so that all dead letters are read only once.
 create or replace function rdq._as_ids_if_few(filter jsonb, patterns text[]) returns jsonb
 language plpgsql stable
 -- Runs with the settings of its caller, which has a custom plan.
@@ -17350,9 +16863,7 @@ begin
 end
 $$;
 
-comment on function rdq._as_ids_if_few(jsonb, text[]) is
-'Adds the ids of the matches to a filter with a rare message, so that all dead letters are read only once.';
-
+-- Returns the most frequent messages and lanes of each group. groups are rows of _dead_letter_groups() for this filter.
 create or replace function rdq._contents(filter jsonb, patterns text[], groups jsonb)
 returns table (fingerprint text, messages jsonb, other_messages bigint, lanes jsonb, other_lanes bigint, sampled bigint)
 language plpgsql stable
@@ -17380,9 +16891,7 @@ begin
 end
 $$;
 
-comment on function rdq._contents(jsonb, text[], jsonb) is
-'Returns the most frequent messages and lanes of each group. groups are rows of _dead_letter_groups() for this filter.';
-
+-- Returns the five most frequent messages and lanes of some dead letters.
 create or replace function rdq._messages_and_lanes(
   texts text[], lane_ids uuid[],
   out messages jsonb, out other_messages bigint, out lanes jsonb, out other_lanes bigint, out sampled bigint
@@ -17402,14 +16911,12 @@ begin
 end
 $$;
 
-comment on function rdq._messages_and_lanes(text[], uuid[]) is 'Returns the five most frequent messages and lanes of some dead letters.';
-
+-- Adds up the counts of an array of messages or lanes.
 create or replace function rdq._total_count(entries jsonb) returns bigint
 language sql immutable
 return (select coalesce(sum((e.entry -> 'count')::bigint), 0) from jsonb_array_elements(entries) e (entry));
 
-comment on function rdq._total_count(jsonb) is 'Adds up the counts of an array of messages or lanes.';
-
+-- Returns about budget matching dead letters of these groups: all of a small one, and both ends of a large one.
 create or replace function rdq._oldest_and_newest(filter jsonb, patterns text[], groups jsonb, budget integer)
 returns table (fingerprint text, message text, lane_id uuid)
 language plpgsql stable
@@ -17444,9 +16951,8 @@ begin
 end
 $$;
 
-comment on function rdq._oldest_and_newest(jsonb, text[], jsonb, integer) is
-'Returns about budget matching dead letters of these groups: all of a small one, and both ends of a large one.';
-
+-- Returns the five most frequent forms of messages, with a count and an example each. Words that vary are <*>. A message
+-- counts as often as its weight says.
 create or replace function rdq._frequent_messages(messages text[], weights double precision[] default null) returns jsonb
 language plpgsql immutable
 as $$
@@ -17508,10 +17014,7 @@ begin
 end
 $$;
 
-comment on function rdq._frequent_messages(text[], double precision[]) is
-'Returns the five most frequent forms of messages, with a count and an example each. Words that vary are <*>. A message
-counts as often as its weight says.';
-
+-- Returns the words that occur at least so often in some messages, each with its count. A message without a count occurs once.
 create or replace function rdq._frequent_words(messages text[], counts double precision[], least_count double precision) returns jsonb
 language sql immutable
 as $$
@@ -17524,9 +17027,7 @@ as $$
   where w.count >= least_count
 $$;
 
-comment on function rdq._frequent_words(text[], double precision[], double precision) is
-'Returns the words that occur at least so often in some messages, each with its count. A message without a count occurs once.';
-
+-- Returns a message with <*> for each word that is not frequent, and the share of its words that are kept.
 create or replace function rdq._message_pattern(message text, frequent jsonb) returns table (form text, kept numeric)
 language sql immutable
 -- Inlined.
@@ -17535,15 +17036,12 @@ as $$
   from unnest(rdq._words(message)) w (word)
 $$;
 
-comment on function rdq._message_pattern(text, jsonb) is
-'Returns a message with <*> for each word that is not frequent, and the share of its words that are kept.';
-
+-- Returns a form with one <*> for each run of them.
 create or replace function rdq._pattern(form text) returns text
 language sql immutable
 return regexp_replace(form collate "C", '<[*]>( <[*]>)+', '<*>', 'g');
 
-comment on function rdq._pattern(text) is 'Returns a form with one <*> for each run of them.';
-
+-- Tells whether a message differs from a form only by numbers, ids and addresses where the form has <*>.
 create or replace function rdq._fits_form(message text, form text) returns boolean
 language plpgsql immutable
 as $$
@@ -17560,17 +17058,13 @@ begin
 end
 $$;
 
-comment on function rdq._fits_form(text, text) is
-'Tells whether a message differs from a form only by numbers, ids and addresses where the form has <*>.';
-
+-- Splits a message after each space, comma and line break.
 create or replace function rdq._words(message text) returns text[]
 language sql immutable
 -- A regular expression would take several times as long.
 return string_to_array(
   replace(replace(replace(message collate "C", ' ', ' ' || chr(31)), ',', ',' || chr(31)), chr(10), chr(10) || chr(31)), chr(31)
 );
-
-comment on function rdq._words(text) is 'Splits a message after each space, comma and line break.';
 
 -- The causes of archived letters.
 
@@ -17701,12 +17195,12 @@ are missing. Every dead letter of the time range is read; for whole hours, `rdq.
 
 Errors: RD001, RD002, RD003, RD007.';
 
+-- Returns when a timeline or a trend starts if the caller does not say.
 create or replace function rdq._default_since(bucket interval) returns timestamptz
 language sql volatile
 return clock_timestamp() - case when bucket > interval '1 hour' then interval '7 days' else interval '1 day' end;
 
-comment on function rdq._default_since(interval) is 'Returns when a timeline or a trend starts if the caller does not say.';
-
+-- Refuses (RD002) a bucket that does not divide a day evenly.
 create or replace function rdq._check_bucket(bucket interval) returns void
 language plpgsql immutable
 as $$
@@ -17721,8 +17215,6 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._check_bucket(interval) is 'Refuses (RD002) a bucket that does not divide a day evenly.';
 
 -- Trends: how many tasks died in each hour, whatever has become of them since.
 --
@@ -17828,6 +17320,7 @@ and not all of these were redriven or purged, and `cut` if there are more rows t
 
 Errors: RD001, RD002, RD003, RD007.';
 
+-- Returns when the first bucket of a time range starts, and how many it has. Refuses (RD002) too short and too many ones.
 create or replace function rdq._trend_buckets(
   since timestamptz,
   until timestamptz,
@@ -17860,9 +17353,7 @@ begin
 end
 $$;
 
-comment on function rdq._trend_buckets(timestamptz, timestamptz, interval) is
-'Returns when the first bucket of a time range starts, and how many it has. Refuses (RD002) too short and too many ones.';
-
+-- Returns when the newest dead letter of a cause died in a queue, or null. Cancels do not count.
 create or replace function rdq._last_still_dead(queue text, fingerprint text) returns timestamptz
 language plpgsql stable
 set enable_seqscan = off
@@ -17885,8 +17376,7 @@ begin
 end
 $$;
 
-comment on function rdq._last_still_dead(text, text) is 'Returns when the newest dead letter of a cause died in a queue, or null. Cancels do not count.';
-
+-- Returns the counts of a time range that match a filter, in the queues that the caller may see.
 create or replace function rdq._death_counts(filter jsonb, fingerprints text[], since_at timestamptz, before_at timestamptz)
 returns setof rdq.death_count
 language plpgsql stable
@@ -17922,9 +17412,7 @@ begin
 end
 $$;
 
-comment on function rdq._death_counts(jsonb, text[], timestamptz, timestamptz) is
-'Returns the counts of a time range that match a filter, in the queues that the caller may see.';
-
+-- Adds up to max_rows new counts of deaths to the sums of their hours, and deletes as many sums that are too old.
 create or replace function rdq._fold_deaths(max_rows integer, queues text[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -17987,9 +17475,6 @@ begin
   ));
 end
 $$;
-
-comment on function rdq._fold_deaths(integer, text[]) is
-'Adds up to max_rows new counts of deaths to the sums of their hours, and deletes as many sums that are too old.';
 
 -- Notes on causes: whether somebody is dealing with a cause, where its ticket is, and which version has fixed it.
 --
@@ -18128,6 +17613,7 @@ is then a code version under which it did.
 
 Errors: RD001, RD002, RD007.';
 
+-- Refuses (RD002) what cannot be noted on a cause.
 create or replace function rdq._check_note(state text, ticket_url text, note text, resolved_in text) returns void
 language plpgsql immutable
 as $$
@@ -18153,8 +17639,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_note(text, text, text, text) is 'Refuses (RD002) what cannot be noted on a cause.';
-
+-- Returns the code versions under which tasks of a queue died of a cause. A null element stands for deaths without one.
 create or replace function rdq._versions_of_cause(queue text, fingerprint text) returns text[]
 language plpgsql stable
 set enable_seqscan = off
@@ -18178,14 +17663,10 @@ begin
 end
 $$;
 
-comment on function rdq._versions_of_cause(text, text) is
-'Returns the code versions under which tasks of a queue died of a cause. A null element stands for deaths without one.';
-
+-- Returns what the audit keeps of a note.
 create or replace function rdq._noted(note rdq.cause_note) returns jsonb
 language sql stable
 return to_jsonb(note) - '{queue,fingerprint,old_versions,noted_by,noted_at}'::text[];
-
-comment on function rdq._noted(rdq.cause_note) is 'Returns what the audit keeps of a note.';
 
 -- Regroup: gives old dead letters the fingerprints that they would get today.
 --
@@ -18253,6 +17734,8 @@ fingerprints.
 
 Errors: RD001, RD002, RD007, RD010.';
 
+-- Changes the fingerprints of one page of dead letters. Returns those that changed as they were, their new fingerprints,
+-- and which new cause may inherit the note of which old one.
 create or replace function rdq._regroup_page(
   queue text,
   after text,
@@ -18315,10 +17798,7 @@ begin
 end
 $$;
 
-comment on function rdq._regroup_page(text, text, integer) is
-'Changes the fingerprints of one page of dead letters. Returns those that changed as they were, their new fingerprints,
-and which new cause may inherit the note of which old one.';
-
+-- Returns the fingerprint that a failure had up to version 0.2.0.
 create or replace function rdq._fingerprint_0_2(handler text, error_type text, message text) returns text
 language sql stable parallel safe
 return left(encode(sha256(convert_to(concat(handler, E'\n', error_type, E'\n', regexp_replace(
@@ -18326,8 +17806,7 @@ return left(encode(sha256(convert_to(concat(handler, E'\n', error_type, E'\n', r
   '[' || rdq._word_characters() || '_.:/+-]*[0-9][' || rdq._word_characters() || '_.:/+-]*', '<id>', 'g'
 )), 'UTF8')), 'hex'), 16);
 
-comment on function rdq._fingerprint_0_2(text, text, text) is 'Returns the fingerprint that a failure had up to version 0.2.0.';
-
+-- Returns the fingerprint that a dead letter would get today, and the one of 0.2.0 if its queue has a note on that.
 create or replace function rdq._cause_today(letter rdq.dead) returns table (new text, noted_as text)
 language sql stable
 -- Inlined.
@@ -18356,9 +17835,8 @@ as $$
   ) a
 $$;
 
-comment on function rdq._cause_today(rdq.dead) is
-'Returns the fingerprint that a dead letter would get today, and the one of 0.2.0 if its queue has a note on that.';
-
+-- Tells whether a regroup would change one of the ten oldest dead letters of a queue, or find a note for one of these or of
+-- the ten newest.
 create or replace function rdq._needs_regroup(queue text) returns boolean
 language sql stable
 -- Runs with the settings of _doctor_finished(), and reads dead_by_queue from both ends.
@@ -18381,10 +17859,7 @@ as $$
   )
 $$;
 
-comment on function rdq._needs_regroup(text) is
-'Tells whether a regroup would change one of the ten oldest dead letters of a queue, or find a note for one of these or of
-the ten newest.';
-
+-- Counts the deaths of these dead letters under new fingerprints instead of their own.
 create or replace function rdq._move_death_counts(letters rdq.dead[], fingerprints text[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -18432,9 +17907,6 @@ begin
   end loop;
 end
 $$;
-
-comment on function rdq._move_death_counts(rdq.dead[], text[]) is
-'Counts the deaths of these dead letters under new fingerprints instead of their own.';
 
 -- Code versions: "nothing has died since v13" is good news only if v13 has run.
 --
@@ -18504,6 +17976,8 @@ and versions may be missing. If no attempt was found then, one row with zeros sa
 
 Errors: RD001, RD002, RD007.';
 
+-- Returns up to max_tasks tasks in each state that may have had an attempt since a time, whether any were left out, and
+-- the time of the latest success that was.
 create or replace function rdq._latest_tasks(
   queue_name text,
   since timestamptz,
@@ -18561,10 +18035,7 @@ begin
 end
 $$;
 
-comment on function rdq._latest_tasks(text, timestamptz, integer) is
-'Returns up to max_tasks tasks in each state that may have had an attempt since a time, whether any were left out, and
-the time of the latest success that was.';
-
+-- Returns the code version that most recently worked in a queue, as far as workers have given one.
 create or replace function rdq._newest_code_version(queue text) returns text
 language sql stable
 set enable_seqscan = off
@@ -18597,15 +18068,14 @@ return coalesce(
   )
 );
 
-comment on function rdq._newest_code_version(text) is
-'Returns the code version that most recently worked in a queue, as far as workers have given one.';
-
 -- Sample: draws the waiting tasks that may be retrying, for a look that cannot afford to read them all.
 --
 -- Each ticket that is drawn has a weight, the number of tickets that it stands for. A sample is stratified, so that a flood
 -- in one queue or lane hides no other, and a backlog or what is scheduled far ahead hides no retries. Two looks at the
 -- same rows agree.
 
+-- Returns the tickets whose tasks may have attempts, in some queues and in one lane or all. If there are more than most, it
+-- returns about that many.
 create or replace function rdq._sample_tickets(queues text[], lane text, most integer)
 returns table (task_id uuid, queue text, lane_id uuid, due_at timestamptz, life integer, weight double precision)
 language plpgsql stable
@@ -18632,10 +18102,7 @@ begin
 end
 $$;
 
-comment on function rdq._sample_tickets(text[], text, integer) is
-'Returns the tickets whose tasks may have attempts, in some queues and in one lane or all. If there are more than most, it
-returns about that many.';
-
+-- Returns the tickets of a queue, or of one of its lanes, whose tasks may have attempts: all, or some 10,000 with weights.
 create or replace function rdq._read_tickets(queue text, only_lane uuid)
 returns table (task_id uuid, lane_id uuid, due_at timestamptz, life integer, weight double precision)
 language plpgsql stable
@@ -18699,9 +18166,7 @@ begin
 end
 $$;
 
-comment on function rdq._read_tickets(text, uuid) is
-'Returns the tickets of a queue, or of one of its lanes, whose tasks may have attempts: all, or some 10,000 with weights.';
-
+-- Returns a random part of the tickets whose tasks may have attempts.
 create or replace function rdq._some_tickets(queue text, lane_id uuid, percent real) returns setof rdq.due
 language sql stable
 -- Inlined into its callers.
@@ -18711,8 +18176,8 @@ as $$
   where d.has_history and d.queue = _some_tickets.queue collate "C" and (_some_tickets.lane_id is null or d.lane_id = _some_tickets.lane_id)
 $$;
 
-comment on function rdq._some_tickets(text, uuid, real) is 'Returns a random part of the tickets whose tasks may have attempts.';
-
+-- Shares a total between strata of these sizes, with max-min fairness: returns the most that one of them gets, if smaller
+-- ones get all that they need.
 create or replace function rdq._fair_share(sizes bigint[], total integer) returns double precision
 language sql immutable
 return (
@@ -18723,10 +18188,6 @@ return (
     window smaller as (order by s.size rows unbounded preceding)
   ) s
 );
-
-comment on function rdq._fair_share(bigint[], integer) is
-'Shares a total between strata of these sizes, with max-min fairness: returns the most that one of them gets, if smaller
-ones get all that they need.';
 
 -- Retrying: the tasks that have failed and wait for their next attempt, grouped by the causes that they would die of.
 --
@@ -18888,6 +18349,7 @@ comment on function rdq.attempt_limit(uuid) is
 `VANISHED`, or `EXHAUSTED` if the limit is its `max_attempts`. A deadline may end it sooner. Returns no row for a task
 that does not exist, or that you may not see.';
 
+-- Returns how much of its budget the ended attempts of a task have used up, and the limit that applies to it.
 create or replace function rdq._budget(task_id uuid)
 returns table (queue text, spent integer, attempt_limit integer, limit_reason text)
 language plpgsql stable rows 1
@@ -18915,9 +18377,7 @@ begin
 end
 $$;
 
-comment on function rdq._budget(uuid) is
-'Returns how much of its budget the ended attempts of a task have used up, and the limit that applies to it.';
-
+-- Returns the last attempt of this life that failed or vanished. A waiting task is retrying if there is one.
 create or replace function rdq._last_failure(task_id uuid, life integer) returns setof rdq.attempt
 language sql stable
 -- Inlined into its callers. Reads attempt_pkey backwards.
@@ -18929,9 +18389,8 @@ as $$
   where a.life = _last_failure.life and a.outcome <> 'SUCCEEDED'
 $$;
 
-comment on function rdq._last_failure(uuid, integer) is
-'Returns the last attempt of this life that failed or vanished. A waiting task is retrying if there is one.';
-
+-- Reads a filter over retrying tasks. Refuses (RD001, RD002, RD007) one that is not valid, or names a queue in which the
+-- caller lacks the capability.
 create or replace function rdq._retry_filter(filter jsonb, capability text) returns jsonb
 language plpgsql stable
 as $$
@@ -18945,10 +18404,8 @@ begin
 end
 $$;
 
-comment on function rdq._retry_filter(jsonb, text) is
-'Reads a filter over retrying tasks. Refuses (RD001, RD002, RD007) one that is not valid, or names a queue in which the
-caller lacks the capability.';
-
+-- Tells whether the last failure of a task matches a filter. The caller checks queue and lane, which the ticket has, and
+-- the fingerprint, which is dear.
 create or replace function rdq._failure_matches(handler text, attempt rdq.attempt, filter jsonb) returns boolean
 language sql stable
 return (filter ->> 'handler' is null or handler = filter ->> 'handler')
@@ -18961,10 +18418,8 @@ return (filter ->> 'handler' is null or handler = filter ->> 'handler')
   and (filter ->> 'since' is null or attempt.finished_at >= (filter ->> 'since')::timestamptz)
   and (filter ->> 'until' is null or attempt.finished_at < (filter ->> 'until')::timestamptz);
 
-comment on function rdq._failure_matches(text, rdq.attempt, jsonb) is
-'Tells whether the last failure of a task matches a filter. The caller checks queue and lane, which the ticket has, and
-the fingerprint, which is dear.';
-
+-- Returns the fingerprints that a filter lists. Those of a cause came from a sample, so it adds those among some tasks that
+-- have this cause.
 create or replace function rdq._selected_fingerprints(filter jsonb, fingerprints text[], task_ids uuid[]) returns text[]
 language plpgsql stable
 as $$
@@ -18975,9 +18430,8 @@ begin
 end
 $$;
 
-comment on function rdq._selected_fingerprints(jsonb, text[], uuid[]) is
-'Returns the fingerprints that a filter lists. Those of a cause came from a sample, so it adds those among some tasks that have this cause.';
-
+-- Returns the retrying tasks that match a filter in the queues that the caller may see, or a sample of about 1,000.
+-- is_sample says that tasks which may have the same cause were left out.
 create or replace function rdq._retrying(filter jsonb)
 returns table (
   task_id uuid,
@@ -19064,10 +18518,7 @@ begin
 end
 $$;
 
-comment on function rdq._retrying(jsonb) is
-'Returns the retrying tasks that match a filter in the queues that the caller may see, or a sample of about 1,000.
-is_sample says that tasks which may have the same cause were left out.';
-
+-- Returns one row: the pause or open breaker that stops a task even when it is due, or null. Limits only slow it down.
 create or replace function rdq._hold_reason(queue text, lane_id uuid) returns setof text
 language sql stable
 -- Inlined into its callers.
@@ -19079,9 +18530,7 @@ as $$
   end
 $$;
 
-comment on function rdq._hold_reason(text, uuid) is
-'Returns one row: the pause or open breaker that stops a task even when it is due, or null. Limits only slow it down.';
-
+-- Counts the results of _hold_reason(), such as {"breaker": 3}.
 create or replace function rdq._count_holds(holds text[], weights double precision[] default null) returns jsonb
 language sql immutable
 return (
@@ -19093,8 +18542,6 @@ return (
     group by h.held_by
   ) c
 );
-
-comment on function rdq._count_holds(text[], double precision[]) is 'Counts the results of _hold_reason(), such as {"breaker": 3}.';
 
 -- Folding: fingerprints that differ only by a name are shown as one cause.
 --
@@ -19111,6 +18558,8 @@ comment on function rdq._count_holds(text[], double precision[]) is 'Counts the 
 -- Of a call's first 5,000 fingerprints, each costs two index lookups. Only where five share handler and type are their
 -- stacks read, and only where they share frames too are their words compared. All of it takes linear time, but for sorting.
 
+-- Returns the cause of each of the distinct fingerprints of one queue. task_ids has, for each, a dead or retrying task whose last
+-- failure has it. A fingerprint that is not folded is its own cause, and has no pattern.
 create or replace function rdq._fold(fingerprints text[], task_ids uuid[])
 returns table (fingerprint text, cause text, pattern text)
 language plpgsql stable
@@ -19180,10 +18629,8 @@ begin
 end
 $$;
 
-comment on function rdq._fold(text[], uuid[]) is
-'Returns the cause of each of the distinct fingerprints of one queue. task_ids has, for each, a dead or retrying task whose last
-failure has it. A fingerprint that is not folded is its own cause, and has no pattern.';
-
+-- Returns the attempt that gives a task its fingerprint: the last, unless that is an extra one which has left a dead letter as
+-- it was.
 create or replace function rdq._defining_failure(task_id uuid) returns setof rdq.attempt
 language sql stable
 -- Inlined into its callers. Reads attempt_pkey backwards.
@@ -19199,16 +18646,13 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._defining_failure(uuid) is
-'Returns the attempt that gives a task its fingerprint: the last, unless that is an extra one which has left a dead letter as it was.';
-
+-- Returns the name of the cause whose members have this form.
 create or replace function rdq._folded_name(handler text, error_type text, form text, frames text) returns text
 language sql stable
 -- No wording has this character, so no fingerprint is the same.
 return rdq._fingerprint_hash(handler, error_type, E'\x1e' || form, frames);
 
-comment on function rdq._folded_name(text, text, text, text) is 'Returns the name of the cause whose members have this form.';
-
+-- Returns the outline of each wording, with <*> in the slots that hold names.
 create or replace function rdq._forms(wordings text[]) returns text[]
 language plpgsql stable
 -- Runs with the settings of _fold().
@@ -19252,15 +18696,13 @@ begin
 end
 $$;
 
-comment on function rdq._forms(text[]) is 'Returns the outline of each wording, with <*> in the slots that hold names.';
-
+-- Returns what is compared of a form: its words, without the marks between them.
 create or replace function rdq._outline(form text) returns text
 language sql immutable
 -- A name with a digit is an <id> already, which has swallowed the mark after it.
 return rdq._pattern(translate(replace(form collate "C", '<id>', '<*>'), ':.,', ''));
 
-comment on function rdq._outline(text) is 'Returns what is compared of a form: its words, without the marks between them.';
-
+-- Returns the runs of the rarest words of a form, with the text around each. ending is the text after the last one.
 create or replace function rdq._slots(form text, counts jsonb)
 returns table (outline text, place integer, before text, content text, after text, ending text)
 language plpgsql immutable
@@ -19303,9 +18745,7 @@ begin
 end
 $$;
 
-comment on function rdq._slots(text, jsonb) is
-'Returns the runs of the rarest words of a form, with the text around each. ending is the text after the last one.';
-
+-- Returns how many different values a slot needs to be taken for a name, to judge by one of them; null if this one is none.
 create or replace function rdq._values_needed(before text, content text, after text) returns integer
 language plpgsql immutable
 as $$
@@ -19335,15 +18775,13 @@ begin
 end
 $$;
 
-comment on function rdq._values_needed(text, text, text) is
-'Returns how many different values a slot needs to be taken for a name, to judge by one of them; null if this one is none.';
-
 -- Members: which fingerprints the name of a cause stands for.
 --
 -- Lists fold only what fails or is dead now, and only five or more. But a name that is in a link or a shell's history has to go on
 -- selecting its tasks while tenants are repaired or archived one by one. Nothing is stored for a name, but it is a hash of the form
 -- that its members share. So a single fingerprint can prove that it belongs: one of the forms that it could have has this hash.
 
+-- Returns the fingerprints of a cause, with those of its archived tasks; null if it has none. names are the queue's _cause_names().
 create or replace function rdq._cause_members(queue text, name text, names jsonb) returns text[]
 language plpgsql stable
 set enable_nestloop = on
@@ -19375,9 +18813,7 @@ begin
 end
 $$;
 
-comment on function rdq._cause_members(text, text, jsonb) is
-'Returns the fingerprints of a cause, with those of its archived tasks; null if it has none. names are the queue''s _cause_names().';
-
+-- Refuses (RD003) the unknown cause of a filter that has matched nothing. An action that is done would say that it is repaired.
 create or replace function rdq._check_cause(filter jsonb) returns void
 language plpgsql stable
 as $$
@@ -19394,15 +18830,12 @@ begin
 end
 $$;
 
-comment on function rdq._check_cause(jsonb) is
-'Refuses (RD003) the unknown cause of a filter that has matched nothing. An action that is done would say that it is repaired.';
-
+-- Tells whether the trends of a queue know a fingerprint, whose tasks may all be gone.
 create or replace function rdq._has_died_of(queue text, fingerprint text) returns boolean
 language sql stable
 return exists (select from rdq._counts_of_cause(queue collate "C", fingerprint collate "C", '-infinity'));
 
-comment on function rdq._has_died_of(text, text) is 'Tells whether the trends of a queue know a fingerprint, whose tasks may all be gone.';
-
+-- Returns the first 10,000 fingerprints of a queue's archive, each with one task.
 create or replace function rdq._archived_fingerprints(queue text) returns table (fingerprint text, task_id uuid)
 language plpgsql stable
 set enable_seqscan = off
@@ -19432,8 +18865,8 @@ begin
 end
 $$;
 
-comment on function rdq._archived_fingerprints(text) is 'Returns the first 10,000 fingerprints of a queue''s archive, each with one task.';
-
+-- Returns the fingerprints of a cause that no list shows any more, from among the dead letters of a queue and the given tasks.
+-- It finds none if more than 500 of their fingerprints are not folded.
 create or replace function rdq._remnants(queue text, name text, fingerprints text[], task_ids uuid[]) returns text[]
 language plpgsql stable
 -- Runs with the settings of _cause_members().
@@ -19469,10 +18902,7 @@ begin
 end
 $$;
 
-comment on function rdq._remnants(text, text, text[], uuid[]) is
-'Returns the fingerprints of a cause that no list shows any more, from among the dead letters of a queue and the given tasks. It finds
-none if more than 500 of their fingerprints are not folded.';
-
+-- Returns what _forms() could make of a wording beside others: with a name among its first 40 words, or two among its first 20.
 create or replace function rdq._possible_forms(wording text) returns setof text
 language sql stable
 as $$
@@ -19500,9 +18930,6 @@ as $$
     join slot b on a.last + 1 < b.first and b.last < 20
   ) f (words)
 $$;
-
-comment on function rdq._possible_forms(text) is
-'Returns what _forms() could make of a wording beside others: with a name among its first 40 words, or two among its first 20.';
 
 -- Failures: one list of what is wrong. It has the tasks that are dead or wait for a retry, and their causes.
 --
@@ -19583,6 +19010,7 @@ become too few to be folded. It counts nothing.
 
 Errors: RD001, RD002, RD007.';
 
+-- Does the work of causes(). Returns all rows if max_rows is null.
 create or replace function rdq._causes(filter jsonb, max_rows integer, after text)
 returns table (
   queue text, cause text, handler text, error_type text, message text, failing bigint, dead bigint, lanes bigint, exact boolean,
@@ -19730,8 +19158,6 @@ begin
 end
 $$;
 
-comment on function rdq._causes(jsonb, integer, text) is 'Does the work of causes(). Returns all rows if max_rows is null.';
-
 create or replace view rdq.causes with (security_barrier) as
 select
   c.queue, c.cause, c.handler, c.error_type,
@@ -19759,6 +19185,8 @@ a retry, `dead` the dead letters, and `lanes` the lanes that have either. Cancel
 
 It counts in all your queues, whatever the conditions of the query. `rdq.causes(filter)` reads only what matches.';
 
+-- Folds the fingerprints of a queue: the first 10,000 of its dead letters, and those of its sample of retrying tasks, which are
+-- given.
 create or replace function rdq._members(queue text, fingerprints text[], task_ids uuid[])
 returns table (fingerprint text, cause text, pattern text)
 language plpgsql stable
@@ -19792,9 +19220,7 @@ begin
 end
 $$;
 
-comment on function rdq._members(text, text[], uuid[]) is
-'Folds the fingerprints of a queue: the first 10,000 of its dead letters, and those of its sample of retrying tasks, which are given.';
-
+-- Does what _fold() does, for any number of tasks, whose fingerprints may repeat.
 create or replace function rdq._fold_each(fingerprints text[], task_ids uuid[])
 returns table (fingerprint text, cause text, pattern text)
 language plpgsql stable
@@ -19814,8 +19240,8 @@ begin
 end
 $$;
 
-comment on function rdq._fold_each(text[], uuid[]) is 'Does what _fold() does, for any number of tasks, whose fingerprints may repeat.';
-
+-- Returns an object with the cause of each fingerprint of _members(), or null if the caller may not see the queue. With unsampled,
+-- it folds the fingerprints of all retrying tasks instead, if the queue has a folded cause.
 create or replace function rdq._cause_names(queue text, unsampled boolean default false) returns jsonb
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -19855,10 +19281,7 @@ begin
 end
 $$;
 
-comment on function rdq._cause_names(text, boolean) is
-'Returns an object with the cause of each fingerprint of _members(), or null if the caller may not see the queue. With unsampled,
-it folds the fingerprints of all retrying tasks instead, if the queue has a folded cause.';
-
+-- Returns the fingerprint of a retrying task, if the caller may see it.
 create or replace function rdq._retry_fingerprint(task_id uuid) returns text
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -19875,8 +19298,6 @@ begin
   );
 end
 $$;
-
-comment on function rdq._retry_fingerprint(uuid) is 'Returns the fingerprint of a retrying task, if the caller may see it.';
 
 create or replace view rdq.failures with (security_barrier) as
 select f.task_id, q.queue, f.cause, f.fingerprint, f.status, f.handler, f.lane, f.error_type, f.message, f.failed_at,
@@ -20008,6 +19429,7 @@ comment on function rdq.dlq_in_common(jsonb) is
 'Does what `rdq.in_common` does, for a filter of `rdq.causes`. It draws from the 2,500 oldest and the 2,500 newest dead letters
 that match, and from the sample of retrying tasks. Errors: RD001, RD002, RD003, RD007.';
 
+-- Returns the documents of the first tasks: 2 MiB of them, but at least twenty.
 create or replace function rdq._documents(task_ids uuid[]) returns jsonb[]
 language plpgsql stable
 as $$
@@ -20024,8 +19446,7 @@ begin
 end
 $$;
 
-comment on function rdq._documents(uuid[]) is 'Returns the documents of the first tasks: 2 MiB of them, but at least twenty.';
-
+-- Returns for each field of a document that it is there (with a null value), its type, and its value. A redacted one is only there.
 create or replace function rdq._field_values(document jsonb) returns table (field text, parent text, type text, value text)
 language sql immutable
 as $$
@@ -20054,9 +19475,7 @@ as $$
   ) f (type, value)
 $$;
 
-comment on function rdq._field_values(jsonb) is
-'Returns for each field of a document that it is there (with a null value), its type, and its value. A redacted one is only there.';
-
+-- Does the work of in_common() for the documents of both samples.
 create or replace function rdq._standing_out(here jsonb[], usual jsonb[])
 returns table (field text, value text, share numeric, usual_share numeric)
 language sql stable
@@ -20110,17 +19529,14 @@ as $$
   limit 20
 $$;
 
-comment on function rdq._standing_out(jsonb[], jsonb[]) is 'Does the work of in_common() for the documents of both samples.';
-
+-- Tells whether one share exceeds another by more than chance would in one of about 1,500 samples.
 create or replace function rdq._is_more_frequent(hits bigint, size integer, other_hits bigint, other_size integer) returns boolean
 language sql immutable
 -- After Anscombe's transform, a share among n has the variance 1 / (4n + 2), whatever the share is.
 return asin(sqrt((hits + 0.375) / (size + 0.75))) - asin(sqrt((other_hits + 0.375) / (other_size + 0.75)))
   > 3.2 * sqrt(1.0 / (4 * size + 2) + 1.0 / (4 * other_size + 2));
 
-comment on function rdq._is_more_frequent(bigint, integer, bigint, integer) is
-'Tells whether one share exceeds another by more than chance would in one of about 1,500 samples.';
-
+-- Tells whether a value, type or absence is a finding. present counts the tasks that have the field at all.
 create or replace function rdq._stands_out(
   value text, is_shape boolean, present bigint, hits bigint, size integer, usual_hits bigint, usual_size integer
 ) returns boolean
@@ -20135,9 +19551,6 @@ return hits >= 3 and hits >= 0.1 * size and 2 * usual_hits * size <= hits * usua
   end
 );
 
-comment on function rdq._stands_out(text, boolean, bigint, bigint, integer, bigint, integer) is
-'Tells whether a value, type or absence is a finding. present counts the tasks that have the field at all.';
-
 -- Observations: what the rows of rdq.outcome, the engine's notes of what has ended, say about causes. A task's last attempt gives one
 -- observation for its own cause, and one for each cause that the task had before. observe.sql adds them to the incidents.
 --
@@ -20145,20 +19558,18 @@ comment on function rdq._stands_out(text, boolean, bigint, bigint, integer, bigi
 -- and the last are read. Some are needed whatever the flood, and then the tick lags: one death of each cause and lane, one success in
 -- each lane that has an incident, and all that recovery may follow.
 
+-- Returns the id of a lane; tasks without one count as a lane for each handler.
 create or replace function rdq._destination(queue text, lane_id uuid, handler text) returns uuid
 language sql stable
 -- It looks like the id of a lane, so the destinations of a queue are neighbours in an index.
 return coalesce(lane_id, rdq._lane_id(queue, E'\n' || handler));
 
-comment on function rdq._destination(text, uuid, text) is
-'Returns the id of a lane; tasks without one count as a lane for each handler.';
-
+-- Returns the id of the incident of a fingerprint at a destination.
 create or replace function rdq._incident_id(destination uuid, fingerprint text) returns uuid
 language sql stable
 return left(encode(sha256(uuid_send(destination) || convert_to(fingerprint, 'UTF8')), 'hex'), 32)::uuid;
 
-comment on function rdq._incident_id(uuid, text) is 'Returns the id of the incident of a fingerprint at a destination.';
-
+-- Returns the tasks of some notes. A low rank is read first. every is that of a queue that recovers.
 create or replace function rdq._noted_tasks(notes rdq.outcome[], every interval)
 returns table (note bigint, at timestamptz, kind text, died_at timestamptz, task_id uuid, error text, rank bigint, is_needed boolean)
 language sql stable
@@ -20180,9 +19591,7 @@ as $$
   ) e
 $$;
 
-comment on function rdq._noted_tasks(rdq.outcome[], interval) is
-'Returns the tasks of some notes. A low rank is read first. every is that of a queue that recovers.';
-
+-- Deletes and returns the oldest notes of a queue, which have about `most` tasks that are needed.
 create or replace function rdq._take_notes(queue text, every interval, most integer, out notes rdq.outcome[], out has_more boolean)
 language plpgsql
 -- Runs with the settings of _read_outcomes().
@@ -20220,9 +19629,7 @@ begin
 end
 $$;
 
-comment on function rdq._take_notes(text, interval, integer) is
-'Deletes and returns the oldest notes of a queue, which have about `most` tasks that are needed.';
-
+-- Returns the observations of the tasks that are needed, and of a sample of all.
 create or replace function rdq._observations(queue text, outcomes rdq.outcome[], every interval, sample integer) returns rdq._fact[]
 language plpgsql stable
 set enable_seqscan = off
@@ -20344,9 +19751,7 @@ begin
 end
 $$;
 
-comment on function rdq._observations(text, rdq.outcome[], interval, integer) is
-'Returns the observations of the tasks that are needed, and of a sample of all.';
-
+-- Returns the code version of the task's last attempt before this one that says something about its code.
 create or replace function rdq._version_before(attempt rdq.attempt, settings rdq.queue) returns text
 language plpgsql stable
 -- Runs with the settings of _observations().
@@ -20364,9 +19769,6 @@ begin
 end
 $$;
 
-comment on function rdq._version_before(rdq.attempt, rdq.queue) is
-'Returns the code version of the task''s last attempt before this one that says something about its code.';
-
 -- Observe: how one observation changes an incident. These functions read no table.
 --
 -- An observation (the type rdq._fact) is the last attempt of a task, seen from one of the causes that the task has had. Its outcome is
@@ -20376,6 +19778,7 @@ comment on function rdq._version_before(rdq.attempt, rdq.queue) is
 --   blocked   it has failed of another, and that is an outage
 --   healed    it has succeeded
 
+-- Returns how many tasks have failed in a row, after one more failure.
 create or replace function rdq._streak_after(streak integer, follows_success boolean, adds_task boolean) returns integer
 language plpgsql immutable
 as $$
@@ -20392,15 +19795,14 @@ begin
 end
 $$;
 
-comment on function rdq._streak_after(integer, boolean, boolean) is 'Returns how many tasks have failed in a row, after one more failure.';
-
+-- Tells whether an error would have happened under any code version.
 create or replace function rdq._meets_outage(blames_destination boolean, error_class text, is_extra boolean) returns boolean
 language sql immutable
 -- Inlined. A refusal may also come from our own address or key. So if a person redrives after a deploy, it does speak of the code.
 return (blames_destination and (error_class <> 'PERMANENT' or is_extra)) is true;
 
-comment on function rdq._meets_outage(boolean, text, boolean) is 'Tells whether an error would have happened under any code version.';
-
+-- Tells whether an attempt tests a fix: its task was sent again or has succeeded, under another version than one that it has
+-- failed under.
 create or replace function rdq._tries_fix(observation rdq._fact) returns boolean
 language sql immutable
 -- Inlined.
@@ -20410,9 +19812,7 @@ return observation.code_version <> any (observation.versions)
   and not rdq._meets_outage(observation.blames_destination, observation.error_class, observation.is_extra)
   and observation.outcome <> 'blocked';
 
-comment on function rdq._tries_fix(rdq._fact) is
-'Tells whether an attempt tests a fix: its task was sent again or has succeeded, under another version than one that it has failed under.';
-
+-- Tells whether the success of one of a cause's tasks takes back the verdict that its fix has failed.
 create or replace function rdq._outweighs_failed_fix(
   succeeded_at timestamptz, succeeded_under text, fix_failed_at timestamptz, fix_version text, fix_was_probed boolean
 ) returns boolean
@@ -20430,9 +19830,7 @@ begin
 end
 $$;
 
-comment on function rdq._outweighs_failed_fix(timestamptz, text, timestamptz, text, boolean) is
-'Tells whether the success of one of a cause''s tasks takes back the verdict that its fix has failed.';
-
+-- Adds an attempt that has failed of the incident's own cause.
 create or replace function rdq._with_failure(
   incident rdq.incident_record, failure rdq._fact, last_success_at timestamptz, had_worked boolean
 ) returns rdq.incident_record
@@ -20469,9 +19867,7 @@ begin
 end
 $$;
 
-comment on function rdq._with_failure(rdq.incident_record, rdq._fact, timestamptz, boolean) is
-'Adds an attempt that has failed of the incident''s own cause.';
-
+-- Counts an attempt that tests a fix.
 create or replace function rdq._with_tried_fix(incident rdq.incident_record, observation rdq._fact) returns rdq.incident_record
 language plpgsql immutable
 as $$
@@ -20499,8 +19895,7 @@ begin
 end
 $$;
 
-comment on function rdq._with_tried_fix(rdq.incident_record, rdq._fact) is 'Counts an attempt that tests a fix.';
-
+-- Adds the success of a task that had the incident's cause.
 create or replace function rdq._with_success(incident rdq.incident_record, success rdq._fact) returns rdq.incident_record
 language plpgsql immutable
 as $$
@@ -20523,8 +19918,8 @@ begin
 end
 $$;
 
-comment on function rdq._with_success(rdq.incident_record, rdq._fact) is 'Adds the success of a task that had the incident''s cause.';
-
+-- Returns an incident after an observation. last_success_at is the last success of its handler at its destination before that, and
+-- had_worked says whether there ever was one.
 create or replace function rdq._with_observation(
   incident rdq.incident_record, observation rdq._fact, last_success_at timestamptz, had_worked boolean
 ) returns rdq.incident_record
@@ -20564,15 +19959,12 @@ begin
 end
 $$;
 
-comment on function rdq._with_observation(rdq.incident_record, rdq._fact, timestamptz, boolean) is
-'Returns an incident after an observation. last_success_at is the last success of its handler at its destination before that, and
-had_worked says whether there ever was one.';
-
 -- Record: an incident is what is known of a fingerprint at a destination. Standing, events and recovery all read this one row.
 --
 -- Only a tick that has the queue's row in rdq.incident_lock writes it, and no tick waits for that row. _incidents_after() writes
 -- nothing, so a reader can add the outcomes that no tick has read yet.
 
+-- Takes the right to write the incidents of a queue, and tells whether it did.
 create or replace function rdq._lock_incidents(queue text, waits boolean default false) returns boolean
 language plpgsql
 as $$
@@ -20589,8 +19981,7 @@ begin
 end
 $$;
 
-comment on function rdq._lock_incidents(text, boolean) is 'Takes the right to write the incidents of a queue, and tells whether it did.';
-
+-- Adds the row of a queue, unless another transaction is adding it.
 create or replace function rdq._try_add_incident_lock(queue text) returns void
 language plpgsql
 set lock_timeout = '1ms'
@@ -20602,8 +19993,7 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._try_add_incident_lock(text) is 'Adds the row of a queue, unless another transaction is adding it.';
-
+-- Returns the incidents that have failed last at a destination.
 create or replace function rdq._incidents_at(destination uuid, most integer default 1000) returns setof rdq.incident_record
 language sql stable
 -- Inlined. Reads incident_by_destination backwards.
@@ -20611,8 +20001,7 @@ as $$
   select i.* from rdq.incident_record i where i.destination = _incidents_at.destination order by i.reported_at desc limit most
 $$;
 
-comment on function rdq._incidents_at(uuid, integer) is 'Returns the incidents that have failed last at a destination.';
-
+-- Returns the incidents of a cause that have failed last.
 create or replace function rdq._incidents_of(queue text, cause text, most integer) returns setof rdq.incident_record
 language sql stable
 -- Inlined. Reads incident_by_cause backwards.
@@ -20622,8 +20011,7 @@ as $$
   order by i.reported_at desc limit most
 $$;
 
-comment on function rdq._incidents_of(text, text, integer) is 'Returns the incidents of a cause that have failed last.';
-
+-- Returns the incidents that some observations concern, as they are after these. It writes nothing.
 create or replace function rdq._incidents_after(queue text, observations rdq._fact[]) returns setof rdq.incident_record
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -20680,9 +20068,7 @@ begin
 end
 $$;
 
-comment on function rdq._incidents_after(text, rdq._fact[]) is
-'Returns the incidents that some observations concern, as they are after these. It writes nothing.';
-
+-- Returns an incident as it is before its first observation.
 create or replace function rdq._empty_incident(queue text, observation rdq._fact) returns rdq.incident_record
 language plpgsql stable
 -- Runs with the settings of _incidents_after().
@@ -20717,8 +20103,8 @@ begin
 end
 $$;
 
-comment on function rdq._empty_incident(text, rdq._fact) is 'Returns an incident as it is before its first observation.';
-
+-- Writes observations into the record. In a queue that announces or recovers, it also finds the cause and outage of each new
+-- incident.
 create or replace function rdq._record_observations(queue text, observations rdq._fact[], is_watched boolean) returns void
 language plpgsql
 -- Runs with the settings of _read_outcomes().
@@ -20772,9 +20158,7 @@ begin
 end
 $$;
 
-comment on function rdq._record_observations(text, rdq._fact[], boolean) is
-'Writes observations into the record. In a queue that announces or recovers, it also finds the cause and outage of each new incident.';
-
+-- Forgets incidents that have no task left, a day after their last attempt. The chat waits a week for an end.
 create or replace function rdq._expire_incidents(queue text, most integer) returns void
 language plpgsql
 -- Runs with the settings of _read_outcomes().
@@ -20796,11 +20180,9 @@ begin
 end
 $$;
 
-comment on function rdq._expire_incidents(text, integer) is
-'Forgets incidents that have no task left, a day after their last attempt. The chat waits a week for an end.';
-
 -- Successes: a first attempt that succeeds leaves no row in rdq.outcome, so the end of an incident has to be looked for in the attempts.
 
+-- Returns a success of the handler at the destination since the last failure.
 create or replace function rdq._success_after(incident rdq.incident_record, looks integer default 200)
 returns table (at timestamptz, code_version text)
 language plpgsql stable rows 1
@@ -20841,9 +20223,7 @@ begin
 end
 $$;
 
-comment on function rdq._success_after(rdq.incident_record, integer) is
-'Returns a success of the handler at the destination since the last failure.';
-
+-- Returns some incidents whose handler has succeeded since they failed, unknown to the record.
 create or replace function rdq._working_again(queue text, since timestamptz) returns uuid[]
 language plpgsql stable
 -- Runs with the settings of _read_outcomes().
@@ -20884,11 +20264,10 @@ begin
 end
 $$;
 
-comment on function rdq._working_again(text, timestamptz) is
-'Returns some incidents whose handler has succeeded since they failed, unknown to the record.';
-
 -- Evidence: what the record knows of a cause in each of its lanes, with the outcomes that no tick has read. standing.sql judges it.
 
+-- Returns the evidence of a cause in its largest lanes in one queue. If no lane is found, it has one row whose lanes is 0; but none
+-- for a queue that the filter does not name, and that has never had the cause.
 create or replace function rdq._evidence_by_lane(filter jsonb, queue text, fingerprints text[], most integer)
 returns table (lane text, known rdq._evidence, at_least boolean, lanes bigint)
 language plpgsql stable
@@ -21020,10 +20399,7 @@ begin
 end
 $$;
 
-comment on function rdq._evidence_by_lane(jsonb, text, text[], integer) is
-'Returns the evidence of a cause in its largest lanes in one queue. If no lane is found, it has one row whose lanes is 0; but none
-for a queue that the filter does not name, and that has never had the cause.';
-
+-- Adds what the incidents of one cause at one destination know. The one that has failed last comes first.
 create or replace function rdq._with_incidents(known rdq._evidence, incidents rdq.incident_record[]) returns rdq._evidence
 language plpgsql stable
 as $$
@@ -21066,9 +20442,7 @@ begin
 end
 $$;
 
-comment on function rdq._with_incidents(rdq._evidence, rdq.incident_record[]) is
-'Adds what the incidents of one cause at one destination know. The one that has failed last comes first.';
-
+-- Returns some dead letters of a fingerprint, in one lane or in any.
 create or replace function rdq._cause_letters(queue text, fingerprint text, lane_id uuid, most integer) returns setof rdq.dead
 language plpgsql stable
 set enable_seqscan = off
@@ -21090,8 +20464,7 @@ begin
 end
 $$;
 
-comment on function rdq._cause_letters(text, text, uuid, integer) is 'Returns some dead letters of a fingerprint, in one lane or in any.';
-
+-- Returns some dead letters of an incident, but no cancelled one.
 create or replace function rdq._incident_letters(i rdq.incident_record, most integer) returns setof rdq.dead
 language sql stable
 as $$
@@ -21100,9 +20473,7 @@ as $$
   where d.reason <> 'CANCELLED' and (d.lane_id is null) = (i.lane is null)
 $$;
 
-comment on function rdq._incident_letters(rdq.incident_record, integer) is
-'Returns some dead letters of an incident, but no cancelled one.';
-
+-- Adds the versions under which a cause has killed, and the latest other one that runners have or that ran one of the latest tasks.
 create or replace function rdq._with_versions(known rdq._evidence, latest uuid[]) returns rdq._evidence
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -21145,9 +20516,7 @@ begin
 end
 $$;
 
-comment on function rdq._with_versions(rdq._evidence, uuid[]) is
-'Adds the versions under which a cause has killed, and the latest other one that runners have or that ran one of the latest tasks.';
-
+-- Returns the live runners of a queue that have given a code version.
 create or replace function rdq._versioned_runners(queue text) returns setof rdq.runner
 language sql stable
 as $$
@@ -21156,8 +20525,6 @@ as $$
   where r.seen_at > clock_timestamp() - interval '30 seconds' and r.code_version is not null
     and (r.queues is null or _versioned_runners.queue collate "C" = any (r.queues))
 $$;
-
-comment on function rdq._versioned_runners(text) is 'Returns the live runners of a queue that have given a code version.';
 
 -- Standing: whether a cause goes on in a lane, is probably over, or has survived a fix. The evidence, strongest first:
 --
@@ -21281,6 +20648,7 @@ comment on function rdq.cause_kind(uuid) is
 
 It is null for a task that has never failed, does not exist, or that you may not see. Errors: RD007.';
 
+-- Decides how a cause stands in a lane. cause_standing() lists the codes.
 create or replace function rdq._finding(known rdq._evidence, moment timestamptz) returns text
 language plpgsql stable
 as $$
@@ -21323,8 +20691,7 @@ begin
 end
 $$;
 
-comment on function rdq._finding(rdq._evidence, timestamptz) is 'Decides how a cause stands in a lane. cause_standing() lists the codes.';
-
+-- Returns one row: what a finding means, and its sentence.
 create or replace function rdq._standing(finding text, known rdq._evidence, moment timestamptz)
 returns table (standing text, evidence text, at timestamptz, code_version text, summary text)
 language sql stable
@@ -21362,8 +20729,6 @@ as $$
   where s.finding = _standing.finding
 $$;
 
-comment on function rdq._standing(text, rdq._evidence, timestamptz) is 'Returns one row: what a finding means, and its sentence.';
-
 -- Notify: an outage announces once that tasks fail, and once that they die. resolve.sql announces the rest.
 --
 -- Every event about a cause passes one rate limit. rdq.incident_log has what became of it:
@@ -21372,6 +20737,7 @@ comment on function rdq._standing(text, rdq._evidence, timestamptz) is 'Returns 
 --   HELD    the queue has sent five in ten minutes; the next more_causes (SUMMED) counts it, and it becomes COUNTED
 --   SENT    otherwise
 
+-- Writes an event about a cause into the outbox, if the rate limit allows it.
 create or replace function rdq._notify_about(incident rdq.incident_record, kind text, text text, fields jsonb, weight integer default 1)
 returns void
 language plpgsql
@@ -21398,9 +20764,7 @@ begin
 end
 $$;
 
-comment on function rdq._notify_about(rdq.incident_record, text, text, jsonb, integer) is
-'Writes an event about a cause into the outbox, if the rate limit allows it.';
-
+-- Counts the events of a kind and cause, up to five at least.
 create or replace function rdq._notified(incident rdq.incident_record, kind text, span interval) returns bigint
 language sql volatile
 return (
@@ -21413,8 +20777,7 @@ return (
   ) l
 );
 
-comment on function rdq._notified(rdq.incident_record, text, interval) is 'Counts the events of a kind and cause, up to five at least.';
-
+-- Counts how often a queue has done something within a span, up to five.
 create or replace function rdq._logged(queue text, action text, span interval) returns bigint
 language sql volatile
 return (
@@ -21428,8 +20791,8 @@ return (
   ) l
 );
 
-comment on function rdq._logged(text, text, interval) is 'Counts how often a queue has done something within a span, up to five.';
-
+-- Announces the incidents that these observations have started. A death counts if there is no earlier letter, or the end was
+-- announced.
 create or replace function rdq._notify_starts(queue text, facts rdq._fact[]) returns void
 language plpgsql
 -- Runs with the settings of _read_outcomes().
@@ -21488,9 +20851,7 @@ begin
 end
 $$;
 
-comment on function rdq._notify_starts(text, rdq._fact[]) is
-'Announces the incidents that these observations have started. A death counts if there is no earlier letter, or the end was announced.';
-
+-- Counts those of the last 30 tasks of an incident that wait for a retry.
 create or replace function rdq._still_retrying(incident rdq.incident_record) returns bigint
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -21500,8 +20861,7 @@ begin
 end
 $$;
 
-comment on function rdq._still_retrying(rdq.incident_record) is 'Counts those of the last 30 tasks of an incident that wait for a retry.';
-
+-- Marks incidents of one cause as announced, and sends one event for those whose outage has not sent this kind.
 create or replace function rdq._notify_start(kind text, first rdq.incident_record, incident_ids uuid[], facts rdq._fact[]) returns void
 language plpgsql
 -- Runs with the settings of _notify_starts().
@@ -21592,29 +20952,24 @@ begin
 end
 $$;
 
-comment on function rdq._notify_start(text, rdq.incident_record, uuid[], rdq._fact[]) is
-'Marks incidents of one cause as announced, and sends one event for those whose outage has not sent this kind.';
-
+-- Tells whether a person has stopped the recovery of a fingerprint.
 create or replace function rdq._recovery_is_stopped(incident rdq.incident_record) returns boolean
 language sql stable
 return (select c.stopped_at from rdq.recovery_cause c where c.queue = incident.queue and c.fingerprint = incident.fingerprint) is not null;
 
-comment on function rdq._recovery_is_stopped(rdq.incident_record) is 'Tells whether a person has stopped the recovery of a fingerprint.';
-
+-- Returns an error as a line of a message; null if there is none.
 create or replace function rdq._error_for_chat(error_type text, message text) returns text
 language sql stable
 return E'\n' || rdq._quoted_for_chat(nullif(concat_ws(': ', error_type, message), ''));
 
-comment on function rdq._error_for_chat(text, text) is 'Returns an error as a line of a message; null if there is none.';
-
+-- Names up to five lanes, to follow the name of their queue; null if there are none.
 create or replace function rdq._lanes_for_chat(lanes text[]) returns text
 language sql stable
 return case cardinality(lanes) when 1 then ', lane ' else ', lanes ' end
   || (select string_agg(rdq._quoted_for_chat(l.lane), ', ') from unnest(lanes[:5]) l (lane))
   || case when cardinality(lanes) > 5 then ' and more' else '' end;
 
-comment on function rdq._lanes_for_chat(text[]) is 'Names up to five lanes, to follow the name of their queue; null if there are none.';
-
+-- Announces how many announcements were held back, at most once in ten minutes.
 create or replace function rdq._count_held(queue text) returns void
 language plpgsql
 -- Runs with the settings of _watch_incidents().
@@ -21642,8 +20997,6 @@ begin
 end
 $$;
 
-comment on function rdq._count_held(text) is 'Announces how many announcements were held back, at most once in ten minutes.';
-
 -- Resolve: an outage that was announced is reviewed after each change, until the chat has heard of its end.
 --
 --   cause_over        standing.sql finds it over, recovery has no task left, and it has not failed for a while
@@ -21652,6 +21005,7 @@ comment on function rdq._count_held(text) is 'Announces how many announcements w
 --
 -- Lanes that work again at the same time share a message. A cause with more than five lanes sends one an hour, and one for the last.
 
+-- Reviews the announced incidents that have changed, in queues with on_event.
 create or replace function rdq._watch_incidents(max_tasks integer, queues text[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -21690,8 +21044,7 @@ begin
 end
 $$;
 
-comment on function rdq._watch_incidents(integer, text[]) is 'Reviews the announced incidents that have changed, in queues with on_event.';
-
+-- Returns the open incidents of the same outage, the latest first.
 create or replace function rdq._outage(incident rdq.incident_record) returns setof rdq.incident_record
 language sql stable
 as $$
@@ -21699,8 +21052,7 @@ as $$
   where (i.outage_id = incident.outage_id or i.cause = incident.cause) and (i.announced_at is not null or i.state is not null)
 $$;
 
-comment on function rdq._outage(rdq.incident_record) is 'Returns the open incidents of the same outage, the latest first.';
-
+-- Sends the reminders of an outage. If it is over, this marks one of its incidents for _notify_end().
 create or replace function rdq._review_outage(incident rdq.incident_record) returns void
 language plpgsql
 -- Runs with the settings of _watch_incidents().
@@ -21770,9 +21122,7 @@ begin
 end
 $$;
 
-comment on function rdq._review_outage(rdq.incident_record) is
-'Sends the reminders of an outage. If it is over, this marks one of its incidents for _notify_end().';
-
+-- Announces the end of a cause in the lanes that are marked, unless these wait.
 create or replace function rdq._notify_end(incident rdq.incident_record) returns void
 language plpgsql
 -- Runs with the settings of _watch_incidents().
@@ -21821,14 +21171,12 @@ begin
 end
 $$;
 
-comment on function rdq._notify_end(rdq.incident_record) is 'Announces the end of a cause in the lanes that are marked, unless these wait.';
-
+-- Says what rdq knows of the successes of a queue. Behind a broker they are presumed.
 create or replace function rdq._success_in_words(queue text) returns text
 language sql stable
 return case when rdq._returns(queue) then 'sent back, and none returned' else 'delivered' end;
 
-comment on function rdq._success_in_words(text) is 'Says what rdq knows of the successes of a queue. Behind a broker they are presumed.';
-
+-- Announces what some incidents have delivered, and what is left. is_whole says that their cause is open in no other lane.
 create or replace function rdq._notify_state(kind text, incidents rdq.incident_record[], is_whole boolean) returns void
 language plpgsql
 -- Runs with the settings of _watch_incidents().
@@ -21926,9 +21274,7 @@ begin
 end
 $$;
 
-comment on function rdq._notify_state(text, rdq.incident_record[], boolean) is
-'Announces what some incidents have delivered, and what is left. is_whole says that their cause is open in no other lane.';
-
+-- Counts the dead letters that the causes of some incidents have at other destinations, up to about a thousand.
 create or replace function rdq._dead_elsewhere(incidents rdq.incident_record[]) returns table (letters bigint, at_least boolean)
 language plpgsql stable
 -- Runs with the settings of _watch_incidents().
@@ -21955,9 +21301,8 @@ begin
 end
 $$;
 
-comment on function rdq._dead_elsewhere(rdq.incident_record[]) is
-'Counts the dead letters that the causes of some incidents have at other destinations, up to about a thousand.';
-
+-- Counts the dead letters of other causes that are recovering at the destinations of some incidents, and have failed along with
+-- these: nothing succeeded there between their last failures.
 create or replace function rdq._dead_beside(incidents rdq.incident_record[]) returns bigint
 language plpgsql stable
 -- Runs with the settings of _watch_incidents().
@@ -21979,10 +21324,6 @@ begin
   );
 end
 $$;
-
-comment on function rdq._dead_beside(rdq.incident_record[]) is
-'Counts the dead letters of other causes that are recovering at the destinations of some incidents, and have failed along with these:
-nothing succeeded there between their last failures.';
 
 -- Trips: an attempt that sends a message back to its broker. The task stays IN_FLIGHT until the trip has an outcome.
 --
@@ -22157,6 +21498,7 @@ In a queue that recovers, it waits longer for a day after a message has come bac
 
 Errors: RD001, RD002, RD007.';
 
+-- Presumes the success of trips without a locator, by when they were sent, or of those with one, by when they were read.
 create or replace function rdq._settle(queue text, destination text, sent_before timestamptz, max_tasks integer, is_followed boolean)
 returns bigint
 language plpgsql
@@ -22227,9 +21569,7 @@ begin
 end
 $$;
 
-comment on function rdq._settle(text, text, timestamptz, integer, boolean) is
-'Presumes the success of trips without a locator, by when they were sent, or of those with one, by when they were read.';
-
+-- Records presumed successes. The caller has taken the leases, and locked their trips.
 create or replace function rdq._presume(leases rdq.lease[], moment timestamptz) returns void
 language plpgsql
 -- Runs with the settings of settle().
@@ -22256,21 +21596,17 @@ begin
 end
 $$;
 
-comment on function rdq._presume(rdq.lease[], timestamptz) is
-'Records presumed successes. The caller has taken the leases, and locked their trips.';
-
+-- Returns a hash of the consumer and the key of a letter.
 create or replace function rdq._likeness(letter jsonb) returns bytea
 language sql stable
 return sha256(convert_to(jsonb_build_array(letter -> 'consumer', letter -> 'likeness')::text, 'UTF8'));
 
-comment on function rdq._likeness(jsonb) is 'Returns a hash of the consumer and the key of a letter.';
-
+-- Returns what a trip and its comeback have in common: source, consumer, key and payload.
 create or replace function rdq._trip_digest(queue text, likeness bytea, payload bytea) returns bytea
 language sql stable
 return sha256(likeness || sha256(payload) || convert_to(queue, 'UTF8'));
 
-comment on function rdq._trip_digest(text, bytea, bytea) is 'Returns what a trip and its comeback have in common: source, consumer, key and payload.';
-
+-- Counts the tasks of a bulk redrive that wait for their window, up to so many.
 create or replace function rdq._count_at_broker(redrive_id uuid, most bigint, except_ids uuid[]) returns bigint
 language plpgsql stable
 set enable_seqscan = off
@@ -22296,8 +21632,6 @@ begin
   );
 end
 $$;
-
-comment on function rdq._count_at_broker(uuid, bigint, uuid[]) is 'Counts the tasks of a bulk redrive that wait for their window, up to so many.';
 
 -- Sources: queues that an intake fills with the dead letters of a broker.
 --
@@ -22411,12 +21745,12 @@ an intake was seen in the last 30 seconds. `sent` counts the tasks in flight tha
 window, and `oldest_sent_age` says for how long the first of them has been. `unheard` names the destinations whose
 consumers show no life.';
 
+-- Returns an interval without days and months, whose lengths depend on the time zone.
 create or replace function rdq._in_seconds(span interval) returns interval
 language sql immutable
 return make_interval(secs => extract(epoch from span)::double precision);
 
-comment on function rdq._in_seconds(interval) is 'Returns an interval without days and months, whose lengths depend on the time zone.';
-
+-- Refuses (RD004) a queue that has a task without an origin among a thousand that wait and a thousand that run.
 create or replace function rdq._check_only_letters(queue text) returns void
 language plpgsql stable
 set enable_seqscan = off
@@ -22441,9 +21775,6 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._check_only_letters(text) is
-'Refuses (RD004) a queue that has a task without an origin among a thousand that wait and a thousand that run.';
 
 -- Comebacks: a returned message that fails again joins its task.
 --
@@ -22476,6 +21807,7 @@ where false;
 
 comment on view rdq._arrival is 'The type of a letter that is being taken in. trip_of and attempt_no name the trip that it belongs to.';
 
+-- Applies the letters that belong to a trip, and returns all letters. Those that belong to none have no outcome.
 create or replace function rdq._join_comebacks(source rdq.source, letters rdq._arrival[]) returns rdq._arrival[]
 language plpgsql
 -- Runs with the settings of take_in().
@@ -22513,9 +21845,7 @@ begin
 end
 $$;
 
-comment on function rdq._join_comebacks(rdq.source, rdq._arrival[]) is
-'Applies the letters that belong to a trip, and returns all letters. Those that belong to none have no outcome.';
-
+-- Returns the letters that belong to a trip, each with that trip. Of those with the same trip, all but the first are known.
 create or replace function rdq._match_trips(queue text, letters rdq._arrival[]) returns rdq._arrival[]
 language plpgsql stable
 set enable_seqscan = off
@@ -22588,16 +21918,12 @@ begin
 end
 $$;
 
-comment on function rdq._match_trips(text, rdq._arrival[]) is
-'Returns the letters that belong to a trip, each with that trip. Of those with the same trip, all but the first are known.';
-
+-- Returns by how much a broker's clock may be behind. A letter that failed longer before a trip began is not its comeback.
 create or replace function rdq._skew() returns interval
 language sql immutable
 return interval '1 minute';
 
-comment on function rdq._skew() is
-'Returns by how much a broker''s clock may be behind. A letter that failed longer before a trip began is not its comeback.';
-
+-- Tells whether a letter with the marker of a trip is that message under another key, or its JSON written anew.
 create or replace function rdq._adds_nothing(arrival rdq._arrival, trip rdq.trip) returns boolean
 language plpgsql stable
 as $$
@@ -22613,9 +21939,7 @@ begin
 end
 $$;
 
-comment on function rdq._adds_nothing(rdq._arrival, rdq.trip) is
-'Tells whether a letter with the marker of a trip is that message under another key, or its JSON written anew.';
-
+-- Returns a letter with its trip, and what has become of it.
 create or replace function rdq._with_trip(letter rdq._arrival, task_id uuid, attempt_no integer, outcome text, status text default null)
 returns rdq._arrival
 language plpgsql immutable
@@ -22629,8 +21953,7 @@ begin
 end
 $$;
 
-comment on function rdq._with_trip(rdq._arrival, uuid, integer, text, text) is 'Returns a letter with its trip, and what has become of it.';
-
+-- Fails the attempts of those letters whose trips are still open, whether sent or not, and returns these letters.
 create or replace function rdq._fail_trips(letters rdq._arrival[]) returns rdq._arrival[]
 language plpgsql
 set enable_nestloop = off
@@ -22673,9 +21996,8 @@ begin
 end
 $$;
 
-comment on function rdq._fail_trips(rdq._arrival[]) is
-'Fails the attempts of those letters whose trips are still open, whether sent or not, and returns these letters.';
-
+-- Gives a class to an extra attempt that the broker has ended, and no consumer. So it counts as an outage, and uses up no try
+-- of its letter.
 create or replace function rdq._failure_of_trip(failure jsonb, ending rdq._ending) returns jsonb
 language plpgsql stable
 as $$
@@ -22692,9 +22014,7 @@ begin
 end
 $$;
 
-comment on function rdq._failure_of_trip(jsonb, rdq._ending) is
-'Gives a class to an extra attempt that the broker has ended, and no consumer. So it counts as an outage, and uses up no try of its letter.';
-
+-- Notes a late failure on the attempts of these letters, which have ended, and returns the letters that it has noted.
 create or replace function rdq._note_comebacks(source rdq.source, letters rdq._arrival[]) returns rdq._arrival[]
 language plpgsql
 -- Runs with the settings of take_in().
@@ -22740,15 +22060,14 @@ begin
 end
 $$;
 
-comment on function rdq._note_comebacks(rdq.source, rdq._arrival[]) is
-'Notes a late failure on the attempts of these letters, which have ended, and returns the letters that it has noted.';
-
 -- Doubt: a letter that may be a comeback, or may be another message.
 --
 -- To call it the same could lose a message, and to call it another could make a failure a success. So both are assumed: the
 -- attempt fails, and the letter is buried as a task of its own, with the header copy_of. Only the first task is retried, so
 -- the message has one budget.
 
+-- Returns those of the unmatched letters that have the marker or locator of an open trip, or its key and payload, each with
+-- that trip. One with the marker or offset of a presumed success is late.
 create or replace function rdq._match_doubts(queue text, letters rdq._arrival[], matched rdq._arrival[]) returns rdq._arrival[]
 language plpgsql stable
 set enable_seqscan = off
@@ -22817,16 +22136,12 @@ begin
 end
 $$;
 
-comment on function rdq._match_doubts(text, rdq._arrival[], rdq._arrival[]) is
-'Returns those of the unmatched letters that have the marker or locator of an open trip, or its key and payload, each with that trip.
-One with the marker or offset of a presumed success is late.';
-
+-- Returns the start of a payload without spaces and backslashes, which JSON adds when it quotes it.
 create or replace function rdq._excerpt(payload bytea, bytes integer) returns text
 language sql immutable
 return translate(encode(substr(payload, 1, bytes), 'escape'), E'\\ ', '');
 
-comment on function rdq._excerpt(bytea, integer) is 'Returns the start of a payload without spaces and backslashes, which JSON adds when it quotes it.';
-
+-- Returns the excerpts of the last hundred messages that are back at the broker.
 create or replace function rdq._sent_excerpts(queue text) returns text[]
 language plpgsql stable
 set enable_seqscan = off
@@ -22847,8 +22162,8 @@ begin
 end
 $$;
 
-comment on function rdq._sent_excerpts(text) is 'Returns the excerpts of the last hundred messages that are back at the broker.';
-
+-- Tells whether an unmatched letter quotes a message that is out, or repeats a recent presumed success. That is too weak to
+-- fail an attempt. But if it were retried unasked, one message could get a new budget at each round, for ever.
 create or replace function rdq._may_loop(source rdq.source, arrival rdq._arrival, excerpts text[]) returns boolean
 language plpgsql stable
 set enable_seqscan = off
@@ -22874,10 +22189,6 @@ begin
 end
 $$;
 
-comment on function rdq._may_loop(rdq.source, rdq._arrival, text[]) is
-'Tells whether an unmatched letter quotes a message that is out, or repeats a recent presumed success. That is too weak to
-fail an attempt. But if it were retried unasked, one message could get a new budget at each round, for ever.';
-
 -- Stages: a marker counts only if the letter failed where that trip went.
 --
 -- A consumer may pass its headers on to its output, as Kafka Streams does. If the next stage then fails, its letter has the marker
@@ -22887,6 +22198,7 @@ fail an attempt. But if it were retried unasked, one message could get a new bud
 -- Two consumers could hand a message back and forth, and it would get a new budget each time. So the header rdq_stages lists the
 -- consumers to which its ancestors were sent. A letter from one of them keeps its marker, and so only a person sends it back.
 
+-- Returns the letters that have only inherited their marker. They lose it, unless they may be in a loop.
 create or replace function rdq._of_later_stages(letters rdq._arrival[]) returns rdq._arrival[]
 language plpgsql stable
 -- Runs with the settings of take_in().
@@ -22925,9 +22237,8 @@ begin
 end
 $$;
 
-comment on function rdq._of_later_stages(rdq._arrival[]) is
-'Returns the letters that have only inherited their marker. They lose it, unless they may be in a loop.';
-
+-- Tells by the headers of both tasks whether a letter evidently failed neither where a message was sent, nor in a retry topic
+-- of that.
 create or replace function rdq._failed_elsewhere(sent jsonb, failed jsonb, is_same_payload boolean) returns boolean
 language plpgsql immutable
 as $$
@@ -22953,22 +22264,17 @@ begin
 end
 $$;
 
-comment on function rdq._failed_elsewhere(jsonb, jsonb, boolean) is
-'Tells by the headers of both tasks whether a letter evidently failed neither where a message was sent, nor in a retry topic of that.';
-
+-- Returns "orders" for "orders", "orders-retry-5s" and "delay.orders".
 create or replace function rdq._without_retry(name text) returns text
 language sql immutable
 return ltrim(regexp_replace(
   name collate "C", '[._:-]?(retry|retries|delay|delayed|back-?off|wait)([._:-]?[0-9]+[a-z]{0,3})*(?![a-z])', '', 'gi'
 ), case when starts_with(name, '_') then '' else '_.:-' end);
 
-comment on function rdq._without_retry(text) is 'Returns "orders" for "orders", "orders-retry-5s" and "delay.orders".';
-
+-- Returns a hash of the consumer of a task, so short that a header holds those of all stages.
 create or replace function rdq._stage_of(headers jsonb) returns text
 language sql stable
 return left(encode(sha256(convert_to(jsonb_build_array(headers -> 'broker', headers -> 'consumer', headers -> 'group')::text, 'UTF8')), 'hex'), 8);
-
-comment on function rdq._stage_of(jsonb) is 'Returns a hash of the consumer of a task, so short that a header holds those of all stages.';
 
 -- Unasked: which of a broker's letters may go back without a person. Recovery then treats them as it does any other.
 --
@@ -22985,6 +22291,7 @@ comment on function rdq._stage_of(jsonb) is 'Returns a hash of the consumer of a
 -- Rounds end a loop that no letter shows: a consumer can publish a message anew before it gives up, and its letter then looks new.
 -- So where nothing is seen to come back, each new letter counts as the successor of one trip, and the twentieth in a row stays dead.
 
+-- Returns why recovery leaves out a broker's letter, as a code, or null. noted is its header rdq_recovery.
 create or replace function rdq._left_out(returns boolean, noted text, letter rdq.dead, failure rdq.attempt) returns text
 language sql immutable
 return case
@@ -23000,16 +22307,13 @@ return case
   else nullif(noted, 'allowed')
 end;
 
-comment on function rdq._left_out(boolean, text, rdq.dead, rdq.attempt) is
-'Returns why recovery leaves out a broker''s letter, as a code, or null. noted is its header rdq_recovery.';
-
+-- Tells whether rdq would recognise the message of a letter if it failed again.
 create or replace function rdq._is_traceable(letter jsonb) returns boolean
 language sql immutable
 -- Without the marker only its record, which the intake must be able to read, tells a comeback from a copy.
 return (letter @> '{"keeps_marker": true}' or letter ? 'locator' and letter #>> '{summary,record}' in ('read', 'unavailable')) is true;
 
-comment on function rdq._is_traceable(jsonb) is 'Tells whether rdq would recognise the message of a letter if it failed again.';
-
+-- Returns what in the description of a letter keeps it out of recovery, as a code of _left_out(), or null.
 create or replace function rdq._obstacle(letter jsonb, is_traceable boolean) returns text
 language sql immutable
 return case
@@ -23019,15 +22323,13 @@ return case
   when letter @> '{"unsendable": true}' then 'unsendable'
 end;
 
-comment on function rdq._obstacle(jsonb, boolean) is
-'Returns what in the description of a letter keeps it out of recovery, as a code of _left_out(), or null.';
-
+-- Returns how often a message was sent unasked before it came back late, or null.
 create or replace function rdq._earlier_tries(headers jsonb) returns integer
 language sql immutable
 return substring(headers ->> 'rdq_tries' collate "C" from '^[0-9]{1,4}$')::integer;
 
-comment on function rdq._earlier_tries(jsonb) is 'Returns how often a message was sent unasked before it came back late, or null.';
-
+-- Returns what a late letter inherits, so that it cannot go round for ever: the task that was sent, dated at its first failure,
+-- and its tries. After a person's redrive it begins anew, and these are null.
 create or replace function rdq._sent_before(late rdq._arrival, out is_same boolean, out task rdq.task, out tries integer)
 language plpgsql stable
 set enable_seqscan = off
@@ -23047,10 +22349,7 @@ begin
 end
 $$;
 
-comment on function rdq._sent_before(rdq._arrival) is
-'Returns what a late letter inherits, so that it cannot go round for ever: the task that was sent, dated at its first failure, and its
-tries. After a person''s redrive it begins anew, and these are null.';
-
+-- Makes new letters the successors of the last trips to their destination, one of each, and returns their rounds, from 1 to 20.
 create or replace function rdq._take_rounds(queue text, destination text, places bigint[]) returns table (place bigint, round integer)
 language plpgsql
 set enable_seqscan = off
@@ -23088,9 +22387,6 @@ begin
   select places[row_number() over ()], coalesce(t.round::integer, 0) % 20 + 1 from taken t;
 end
 $$;
-
-comment on function rdq._take_rounds(text, text, bigint[]) is
-'Makes new letters the successors of the last trips to their destination, one of each, and returns their rounds, from 1 to 20.';
 
 -- Withhold: a message that nobody has asked for is judged when it is sent. If it must not go now, its letter stays as it was.
 --
@@ -23151,6 +22447,7 @@ Each has a message for its history, and a reason, which decides what recovery do
 
 Errors: RD002, 55P03.';
 
+-- Releases the claims that nobody has asked for, and that other consumers would get too.
 create or replace function rdq._withhold_fan_outs(task_ids uuid[], claim_tokens uuid[], letters jsonb[]) returns void
 language plpgsql
 -- Runs with the settings of origins().
@@ -23171,9 +22468,7 @@ begin
 end
 $$;
 
-comment on function rdq._withhold_fan_outs(uuid[], uuid[], jsonb[]) is
-'Releases the claims that nobody has asked for, and that other consumers would get too.';
-
+-- Ends claims whose messages were not sent. An extra attempt is put back, and a retry dies. The caller has taken the leases.
 create or replace function rdq._release_unsent(leases rdq.lease[], messages text[]) returns void
 language plpgsql
 -- Runs with the settings of its callers.
@@ -23214,9 +22509,6 @@ begin
   group by r.reason;
 end
 $$;
-
-comment on function rdq._release_unsent(rdq.lease[], text[]) is
-'Ends claims whose messages were not sent. An extra attempt is put back, and a retry dies. The caller has taken the leases.';
 
 -- Take in: the dead letters of a broker become tasks, or end the attempts that sent them back.
 --
@@ -23329,6 +22621,7 @@ The answers are in the same order. `status` is the state that the call has given
 
 Errors: RD001, RD002, RD004, RD007, RD010, 55P03.';
 
+-- Returns the ids of a batch. Refuses (RD002) one that has the wrong form.
 create or replace function rdq._letter_ids(letters jsonb, payloads bytea[], origins bytea[]) returns uuid[]
 language plpgsql immutable
 as $$
@@ -23351,8 +22644,7 @@ begin
 end
 $$;
 
-comment on function rdq._letter_ids(jsonb, bytea[], bytea[]) is 'Returns the ids of a batch. Refuses (RD002) one that has the wrong form.';
-
+-- Gives another id to each letter that has a known one, but is a new failure.
 create or replace function rdq._unused_ids(ids uuid[], letters jsonb) returns uuid[]
 language plpgsql
 -- Runs with the settings of take_in().
@@ -23395,8 +22687,7 @@ begin
 end
 $$;
 
-comment on function rdq._unused_ids(uuid[], jsonb) is 'Gives another id to each letter that has a known one, but is a new failure.';
-
+-- Returns when a letter says that it failed, at most the given moment, or null.
 create or replace function rdq._time_of_letter(letter jsonb, moment timestamptz) returns timestamptz
 language sql stable
 -- Brokers write 0 or -1 for a time that they do not know.
@@ -23404,8 +22695,7 @@ return case when jsonb_typeof(letter -> 'failed_at') = 'number' and letter -> 'f
   to_timestamp(round(least((letter -> 'failed_at')::numeric, extract(epoch from moment)), 6))
 end;
 
-comment on function rdq._time_of_letter(jsonb, timestamptz) is 'Returns when a letter says that it failed, at most the given moment, or null.';
-
+-- Returns the time after which the sender of a letter no longer wants it to run, or null.
 create or replace function rdq._expiry_of_letter(letter jsonb) returns timestamptz
 language sql immutable
 -- No content is refused, so a time outside the years 1970 to 9999 counts as the nearest one within them.
@@ -23413,16 +22703,14 @@ return case when jsonb_typeof(letter -> 'expires_at') = 'number' then
   to_timestamp(round(least(greatest((letter -> 'expires_at')::numeric, 0), 253402300799), 6))
 end;
 
-comment on function rdq._expiry_of_letter(jsonb) is 'Returns the time after which the sender of a letter no longer wants it to run, or null.';
-
+-- Reads a UUID in its standard form; null for any other text.
 create or replace function rdq._uuid_or_null(content text) returns uuid
 language sql immutable
 return case when translate(lower(content collate "C"), '123456789abcdef', '000000000000000') = '00000000-0000-0000-0000-000000000000'
   then content::uuid
 end;
 
-comment on function rdq._uuid_or_null(text) is 'Reads a UUID in its standard form; null for any other text.';
-
+-- Returns the letters of a batch whose ids are not known, each once.
 create or replace function rdq._arrivals(ids uuid[], letters jsonb, payloads bytea[], origins bytea[], moment timestamptz)
 returns rdq._arrival[]
 language plpgsql stable
@@ -23445,9 +22733,8 @@ begin
 end
 $$;
 
-comment on function rdq._arrivals(uuid[], jsonb, bytea[], bytea[], timestamptz) is
-'Returns the letters of a batch whose ids are not known, each once.';
-
+-- Makes a task of each letter, with its failure as attempt 1, and buries or schedules it. Returns the answers of take_in() by
+-- place.
 create or replace function rdq._store_letters(source rdq.source, letters rdq._arrival[]) returns jsonb
 language plpgsql
 set enable_nestloop = off
@@ -23563,15 +22850,12 @@ begin
 end
 $$;
 
-comment on function rdq._store_letters(rdq.source, rdq._arrival[]) is
-'Makes a task of each letter, with its failure as attempt 1, and buries or schedules it. Returns the answers of take_in() by place.';
-
+-- Tells whether sending a letter back would repeat it for consumers that have not failed.
 create or replace function rdq._fans_out(letter jsonb) returns boolean
 language sql immutable
 return letter -> 'fans_out' is not distinct from 'true';
 
-comment on function rdq._fans_out(jsonb) is 'Tells whether sending a letter back would repeat it for consumers that have not failed.';
-
+-- Returns the ticket of a new letter that is not retried, for _bury().
 create or replace function rdq._dead_on_arrival(task_id uuid, queue text, dead_at timestamptz) returns rdq.dead
 language plpgsql immutable
 as $$
@@ -23583,26 +22867,23 @@ begin
 end
 $$;
 
-comment on function rdq._dead_on_arrival(uuid, text, timestamptz) is 'Returns the ticket of a new letter that is not retried, for _bury().';
-
+-- Returns a valid name for a consumer's queue or topic, or else that of the source.
 create or replace function rdq._handler_of(consumer text, queue text) returns text
 language sql immutable
 return case when rdq._is_name(consumer) then consumer else coalesce(
   nullif(ltrim(regexp_replace(lower(left(consumer, 240) collate "C"), '[^a-z0-9._-]+', '-', 'g'), '._-'), ''), queue
 ) end;
 
-comment on function rdq._handler_of(text, text) is 'Returns a valid name for a consumer''s queue or topic, or else that of the source.';
-
+-- Returns the failure of a letter. Only error_rules may call it TRANSIENT.
 create or replace function rdq._failure_of(letter jsonb) returns jsonb
 language sql immutable
 return case
   when jsonb_typeof(letter -> 'error') is distinct from 'object' then '{}'
   when letter #>> '{error,class}' = 'PERMANENT' then letter -> 'error'
   else (letter -> 'error') - 'class' - 'chains'
-end;
+end - 'rdq_stack';
 
-comment on function rdq._failure_of(jsonb) is 'Returns the failure of a letter. Only error_rules may call it TRANSIENT.';
-
+-- Returns the headers of a letter's task: where it came from, and where it will go.
 create or replace function rdq._letter_headers(letter jsonb, late_failure_of uuid) returns jsonb
 language plpgsql immutable
 as $$
@@ -23622,8 +22903,6 @@ begin
   return nullif(given - '{consumer,destination,late_failure_of,rdq_recovery,rdq_round,rdq_traceable,rdq_tries}'::text[] || own, '{}');
 end
 $$;
-
-comment on function rdq._letter_headers(jsonb, uuid) is 'Returns the headers of a letter''s task: where it came from, and where it will go.';
 
 -- Follow: silence counts only from when the consumer has read the message.
 --
@@ -23761,6 +23040,7 @@ $$;
 comment on function rdq.settle_read(text, text, timestamptz, integer) is
 'Does what `rdq.settle` does, for read messages: those that `rdq.sighted` found read before `read_before`. Errors: RD001, RD002, RD007.';
 
+-- Takes the leases of those of the tasks that are back at their broker.
 create or replace function rdq._take_sent(task_ids uuid[]) returns rdq.lease[]
 language plpgsql
 set enable_seqscan = off
@@ -23777,8 +23057,7 @@ begin
 end
 $$;
 
-comment on function rdq._take_sent(uuid[]) is 'Takes the leases of those of the tasks that are back at their broker.';
-
+-- Fails trips for which no letter has come. With a dead_reason, their tasks are not retried. The caller has taken the leases.
 create or replace function rdq._fail_sent(leases rdq.lease[], error_type text, message text, dead_reason text default null) returns void
 language plpgsql
 as $$
@@ -23791,9 +23070,6 @@ begin
   cross join lateral (select rdq._end_of(leases[p.place], 'FAILED', clock_timestamp(), p.place) offset 0) e (ending);
 end
 $$;
-
-comment on function rdq._fail_sent(rdq.lease[], text, text, text) is
-'Fails trips for which no letter has come. With a dead_reason, their tasks are not retried. The caller has taken the leases.';
 
 -- Halts: the evidence by which actions/judge.sql stops a redrive of a broker's letters, and what such a halt holds back.
 --
@@ -23851,6 +23127,8 @@ each claim, so that a consumer that is not fixed gets no more of them. It spends
 
 Errors: RD001, RD007.';
 
+-- Counts the letters that match no trip, but may belong to one, and failed at a destination while a message was back there.
+-- One without a destination may have failed at any.
 create or replace function rdq._count_strangers(source rdq.source, letters rdq._arrival[]) returns void
 language plpgsql
 -- Runs with the settings of take_in().
@@ -23883,10 +23161,7 @@ begin
 end
 $$;
 
-comment on function rdq._count_strangers(rdq.source, rdq._arrival[]) is
-'Counts the letters that match no trip, but may belong to one, and failed at a destination while a message was back there.
-One without a destination may have failed at any.';
-
+-- Says why the silence about the messages of a redrive proves nothing, or returns null.
 create or replace function rdq._doubt_of(run rdq.run) returns text
 language plpgsql stable
 set enable_seqscan = off
@@ -23921,8 +23196,7 @@ begin
 end
 $$;
 
-comment on function rdq._doubt_of(rdq.run) is 'Says why the silence about the messages of a redrive proves nothing, or returns null.';
-
+-- Fails the open trips of a redrive that is resumed while in doubt, so that they are sent again.
 create or replace function rdq._fail_doubted(run rdq.run) returns void
 language plpgsql
 as $$
@@ -23936,8 +23210,7 @@ begin
 end
 $$;
 
-comment on function rdq._fail_doubted(rdq.run) is 'Fails the open trips of a redrive that is resumed while in doubt, so that they are sent again.';
-
+-- Ends the open trips of those redrives in doubt that nobody can resume.
 create or replace function rdq._bury_doubted(queue text, redrive_ids uuid[]) returns void
 language plpgsql
 -- Runs with the settings of _settle().
@@ -23953,14 +23226,14 @@ begin
 end
 $$;
 
-comment on function rdq._bury_doubted(text, uuid[]) is 'Ends the open trips of those redrives in doubt that nobody can resume.';
-
 -- Retractions: a presumed success that turns out wrong counts as a death in its redrive, also after that has ended.
 --
 -- A late comeback shows it, or an operator says so. Both hold tickets by then, so neither may wait for the run. They leave a row
 -- in rdq.retraction, which is counted at once if the run is free, and otherwise at the intake's next sign of life. The dead letter
 -- that has the message now becomes one of that redrive, so that a resume sends it again.
 
+-- Tells the runs that counted an attempt as a success that it was none, and which dead letter has the message. The caller has
+-- locked the attempt.
 create or replace function rdq._note_retraction(was rdq.attempt, dead_id uuid, dead_life integer) returns void
 language plpgsql
 set enable_seqscan = off
@@ -23980,9 +23253,7 @@ begin
 end
 $$;
 
-comment on function rdq._note_retraction(rdq.attempt, uuid, integer) is
-'Tells the runs that counted an attempt as a success that it was none, and which dead letter has the message. The caller has locked the attempt.';
-
+-- Moves the retracted successes of a source to the deaths of their runs, which the next step judges. It waits for no lock.
 create or replace function rdq._count_retractions(queue text) returns void
 language plpgsql
 set enable_seqscan = off
@@ -24022,14 +23293,12 @@ begin
 end
 $$;
 
-comment on function rdq._count_retractions(text) is
-'Moves the retracted successes of a source to the deaths of their runs, which the next step judges. It waits for no lock.';
-
 -- Order: a bulk redrive returns letters in the order of their source.
 --
 -- A redrive chooses by the time of death, and a claim by the due time. Among equal times the id decides, which for a letter
 -- is a hash. So letters get times that differ by a microsecond: created_at and dead_at in take_in(), and due_at here.
 
+-- Moves a time of death behind those of the letters that came earlier and died within the same second.
 create or replace function rdq._after_equals(queue text, dead_at timestamptz) returns timestamptz
 language plpgsql stable
 -- Runs with the settings of _store_letters().
@@ -24047,9 +23316,7 @@ begin
 end
 $$;
 
-comment on function rdq._after_equals(text, timestamptz) is
-'Moves a time of death behind those of the letters that came earlier and died within the same second.';
-
+-- Makes redriven letters that are due together due in the order in which they came.
 create or replace function rdq._in_source_order(tickets rdq._ticket[]) returns rdq._ticket[]
 language plpgsql stable
 -- Runs with the settings of _redrive().
@@ -24068,8 +23335,6 @@ begin
   );
 end
 $$;
-
-comment on function rdq._in_source_order(rdq._ticket[]) is 'Makes redriven letters that are due together due in the order in which they came.';
 
 -- One letter, for an operator: what it carries beside its payload, what its trip waits for, and the last word on that trip.
 
@@ -24153,6 +23418,7 @@ a presumed success, which its redrive then counts as a death.
 
 Errors: RD002, RD003, RD004, RD007, 55P03.';
 
+-- Makes a presumed success a dead letter again. Returns false for any other task.
 create or replace function rdq._retract(task_id uuid) returns boolean
 language plpgsql
 as $$
@@ -24181,13 +23447,12 @@ begin
 end
 $$;
 
-comment on function rdq._retract(uuid) is 'Makes a presumed success a dead letter again. Returns false for any other task.';
-
 -- Verbs: what an operator can do to tasks. _verbs() says which states each takes, and _act() applies one to some ids.
 --
 -- Each verb locks a ticket or skips it, and moves only a task that is still as it was selected. So runs may overlap, and
 -- whoever takes the ticket first has the task. A call for one task waits for its ticket, and is then a case of many.
 
+-- Defines the verbs: the states that each takes, in the order in which a run gets to them, and those that a filter selects unasked.
 create or replace function rdq._verbs() returns table (verb text, takes text[], unasked text[])
 language sql immutable
 as $$
@@ -24199,15 +23464,13 @@ as $$
     ('purge', '{dead,archived,succeeded}', '{dead}')
 $$;
 
-comment on function rdq._verbs() is
-'Defines the verbs: the states that each takes, in the order in which a run gets to them, and those that a filter selects unasked.';
-
+-- Returns the names of the verbs.
 create or replace function rdq._verb_names() returns text[]
 language sql immutable
 return array(select v.verb from rdq._verbs() v);
 
-comment on function rdq._verb_names() is 'Returns the names of the verbs.';
-
+-- Applies the verb of a run to tasks that were selected in this state, and returns their ids by their fate: done, locked by another
+-- transaction, changed by somebody else, or why the verb refused. entry is the row for the audit, of which each queue gets one.
 create or replace function rdq._act(run rdq.run, state text, task_ids uuid[], entry jsonb default null)
 returns table (fate text, ids uuid[])
 language plpgsql
@@ -24285,10 +23548,7 @@ begin
 end
 $$;
 
-comment on function rdq._act(rdq.run, text, uuid[], jsonb) is
-'Applies the verb of a run to tasks that were selected in this state, and returns their ids by their fate: done, locked by another
-transaction, changed by somebody else, or why the verb refused. entry is the row for the audit, of which each queue gets one.';
-
+-- Says why a verb has left a task alone.
 create or replace function rdq._why_unmoved(run rdq.run, state text, task_id uuid) returns text
 language plpgsql stable
 -- Runs with the settings of _act().
@@ -24311,8 +23571,7 @@ begin
 end
 $$;
 
-comment on function rdq._why_unmoved(rdq.run, text, uuid) is 'Says why a verb has left a task alone.';
-
+-- Applies a verb to a task whose ticket the caller has locked, and returns its fate.
 create or replace function rdq._act_on_one(verb text, state text, task_id uuid, reason text, before jsonb default null, after jsonb default null)
 returns text
 language plpgsql
@@ -24328,8 +23587,7 @@ begin
 end
 $$;
 
-comment on function rdq._act_on_one(text, text, uuid, text, jsonb, jsonb) is 'Applies a verb to a task whose ticket the caller has locked, and returns its fate.';
-
+-- Redrives dead letters as a run says: at its pace, to its target and with its edit.
 create or replace function rdq._send_letters(run rdq.run, task_ids uuid[], out moved uuid[], out refused uuid[], out reasons text[])
 language plpgsql
 as $$
@@ -24352,8 +23610,7 @@ begin
 end
 $$;
 
-comment on function rdq._send_letters(rdq.run, uuid[]) is 'Redrives dead letters as a run says: at its pace, to its target and with its edit.';
-
+-- Makes a run send letters as they are, whenever they died: to send them again, or if parked.
 create or replace function rdq._unedited(run rdq.run) returns rdq.run
 language sql stable
 as $$
@@ -24362,8 +23619,7 @@ as $$
   )
 $$;
 
-comment on function rdq._unedited(rdq.run) is 'Makes a run send letters as they are, whenever they died: to send them again, or if parked.';
-
+-- Makes retrying tasks due at the pace of a run, which then follows their outcomes. One that is due sooner keeps its time.
 create or replace function rdq._end_backoffs(run rdq.run, task_ids uuid[]) returns table (task_id uuid, queue text)
 language plpgsql
 -- Runs with the settings of _act().
@@ -24388,9 +23644,7 @@ begin
 end
 $$;
 
-comment on function rdq._end_backoffs(rdq.run, uuid[]) is
-'Makes retrying tasks due at the pace of a run, which then follows their outcomes. One that is due sooner keeps its time.';
-
+-- Writes a row of the audit for each queue of some tasks. If the filter lists ids, each row gets those of its own queue.
 create or replace function rdq._audit_tasks(entry jsonb, reason text, task_ids uuid[], queues text[]) returns void
 language sql
 as $$
@@ -24404,9 +23658,7 @@ as $$
   order by t.queue
 $$;
 
-comment on function rdq._audit_tasks(jsonb, text, uuid[], text[]) is
-'Writes a row of the audit for each queue of some tasks. If the filter lists ids, each row gets those of its own queue.';
-
+-- Returns how many of the first tasks it takes for their payloads, and their edits in a run, to reach max_bytes.
 create or replace function rdq._within_bytes(task_ids uuid[], max_bytes bigint, run_id uuid default null, out tasks integer, out bytes bigint)
 language plpgsql stable
 set enable_seqscan = off
@@ -24431,9 +23683,6 @@ begin
 end
 $$;
 
-comment on function rdq._within_bytes(uuid[], bigint, uuid) is
-'Returns how many of the first tasks it takes for their payloads, and their edits in a run, to reach max_bytes.';
-
 -- Selection: which tasks a verb is applied to. It is a filter, or a list of ids, in some of these states:
 --
 --   waiting   due, and has not failed in this life      dead        a dead letter
@@ -24443,6 +23692,8 @@ comment on function rdq._within_bytes(uuid[], bigint, uuid) is
 -- Previews, runs and the released calls that act at once all read it with _choose(). A task of a queue in which the caller is
 -- no operator is never selected, and its id counts as unknown.
 
+-- Returns a row for each state of the selected tasks, with their number in each queue and the oldest `most` ids, or all. The
+-- other rows count what is left out, by the reason.
 create or replace function rdq._choose(run rdq.run, task_ids uuid[], most bigint default null)
 returns table (state text, left_out text, tasks bigint, queues jsonb, ids uuid[])
 language plpgsql stable
@@ -24498,10 +23749,7 @@ begin
 end
 $$;
 
-comment on function rdq._choose(rdq.run, uuid[], bigint) is
-'Returns a row for each state of the selected tasks, with their number in each queue and the oldest `most` ids, or all. The
-other rows count what is left out, by the reason.';
-
+-- Returns the filter of a run as it is matched: without what came after its start.
 create or replace function rdq._criteria(run rdq.run) returns jsonb
 language sql stable
 return rdq._until(
@@ -24509,8 +23757,7 @@ return rdq._until(
   run.began_at + interval '1 microsecond'
 );
 
-comment on function rdq._criteria(rdq.run) is 'Returns the filter of a run as it is matched: without what came after its start.';
-
+-- Returns the tasks that match, among task_ids unless that is null. seq is set for a letter that its strict lane waits for.
 create or replace function rdq._selected(run rdq.run, criteria jsonb, task_ids uuid[])
 returns table (task_id uuid, queue text, state text, at timestamptz, lane_id uuid, seq bigint, left_out text)
 language sql stable
@@ -24541,9 +23788,8 @@ as $$
     and (select a.finished_at >= rdq._bound(criteria, 'until') from rdq.attempt a where a.task_id = t.task_id order by a.attempt_no desc limit 1) is not true
 $$;
 
-comment on function rdq._selected(rdq.run, jsonb, uuid[]) is
-'Returns the tasks that match, among task_ids unless that is null. seq is set for a letter that its strict lane waits for.';
-
+-- Returns the tasks that a run takes, some perhaps twice. chosen has all that are not dead, or is null. It needs the settings
+-- of _choose().
 create or replace function rdq._selected_ids(run rdq.run, task_ids uuid[], chosen uuid[]) returns table (task_id uuid)
 language plpgsql stable
 as $$
@@ -24555,9 +23801,7 @@ begin
 end
 $$;
 
-comment on function rdq._selected_ids(rdq.run, uuid[], uuid[]) is
-'Returns the tasks that a run takes, some perhaps twice. chosen has all that are not dead, or is null. It needs the settings of _choose().';
-
+-- Returns the tickets of the selected dead letters, archived or not, and of those that recovery is trying.
 create or replace function rdq._letters_of(run rdq.run, criteria jsonb, task_ids uuid[]) returns setof rdq.archived
 language sql stable
 -- Inlined.
@@ -24571,8 +23815,7 @@ as $$
   select d.*, null from rdq._letters_out(task_ids) d where 'dead' = any (run.states) and rdq._matches(d, criteria, run.queues) is true
 $$;
 
-comment on function rdq._letters_of(rdq.run, jsonb, uuid[]) is 'Returns the tickets of the selected dead letters, archived or not, and of those that recovery is trying.';
-
+-- Returns the tickets of those tasks that are dead or archived, as far as states has that.
 create or replace function rdq._letters_among(task_ids uuid[], states text[]) returns setof rdq.archived
 language plpgsql stable
 set enable_seqscan = off
@@ -24596,8 +23839,8 @@ begin
 end
 $$;
 
-comment on function rdq._letters_among(uuid[], text[]) is 'Returns the tickets of those tasks that are dead or archived, as far as states has that.';
-
+-- Returns the selected tasks that wait or run. The conditions on errors apply to the last failure, and so do those on times,
+-- except that a cancel goes by the time of the submit.
 create or replace function rdq._live(run rdq.run, criteria jsonb, task_ids uuid[])
 returns table (task_id uuid, queue text, state text, at timestamptz)
 language plpgsql stable
@@ -24662,10 +23905,7 @@ begin
 end
 $$;
 
-comment on function rdq._live(rdq.run, jsonb, uuid[]) is
-'Returns the selected tasks that wait or run. The conditions on errors apply to the last failure, and so do those on times,
-except that a cancel goes by the time of the submit.';
-
+-- Returns the queue of a task, and its state.
 create or replace function rdq._state_of(id uuid) returns table (queue text, state text)
 language sql stable
 -- Inlined. It finds letters as _letters_among() does, if its caller has the same settings.
@@ -24682,8 +23922,7 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._state_of(uuid) is 'Returns the queue of a task, and its state.';
-
+-- Returns a row for each id, with nulls unless it is a task in a queue that matches patterns.
 create or replace function rdq._states_of(task_ids uuid[], patterns text[]) returns table (task_id uuid, queue text, state text)
 language plpgsql stable
 set enable_seqscan = off
@@ -24697,8 +23936,8 @@ begin
 end
 $$;
 
-comment on function rdq._states_of(uuid[], text[]) is 'Returns a row for each id, with nulls unless it is a task in a queue that matches patterns.';
-
+-- Analyzes the tables that have filled since they were found empty. The planner would take any index for as good as the primary
+-- key, and read all of it for each lookup.
 create or replace function rdq._analyze_flooded() returns void
 language plpgsql
 as $$
@@ -24722,10 +23961,6 @@ begin
   end loop;
 end
 $$;
-
-comment on function rdq._analyze_flooded() is
-'Analyzes the tables that have filled since they were found empty. The planner would take any index for as good as the primary
-key, and read all of it for each lookup.';
 
 -- Redrive: puts dead letters back to work with a new budget. The id, the settings and the history of a task stay.
 --
@@ -24919,6 +24154,8 @@ $$;
 comment on function rdq.redrive(uuid, jsonb, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer) is
 'Takes a new JSON payload.';
 
+-- Raises an error that says why a task is not redriven: it does not exist (RD003), or is not in the expected state
+-- (RD004).
 create or replace function rdq._refuse_to_redrive(task_id uuid) returns void
 language plpgsql
 as $$
@@ -24939,14 +24176,11 @@ begin
 end
 $$;
 
-comment on function rdq._refuse_to_redrive(uuid) is
-'Raises an error that says why a task is not redriven: it does not exist (RD003), or is not in the expected state
-(RD004).';
-
 -- The move of a redrive: from rdq.dead to rdq.due, with a new deadline, a dedupe key and perhaps a new queue.
 --
 -- It deletes the ticket in rdq.dead. If somebody else redrives the same task, only one of the two finds that ticket.
 
+-- Refuses (RD001, RD002, RD007) a queue, handler or handler version that a redrive cannot send tasks to.
 create or replace function rdq._check_target(to_queue text, to_handler text, to_handler_version text) returns void
 language plpgsql
 as $$
@@ -24965,9 +24199,10 @@ begin
 end
 $$;
 
-comment on function rdq._check_target(text, text, text) is
-'Refuses (RD001, RD002, RD007) a queue, handler or handler version that a redrive cannot send tasks to.';
-
+-- Moves dead letters back to rdq.due, to another queue or handler if one is given. Every redrive goes through this
+-- function. The result says why a dead letter was skipped: key_held, a live task has its dedupe key; no_span, it was
+-- submitted after its own deadline and no other is given; out_of_order, its strict lane has not waited for it;
+-- locked, by another transaction. Tasks that are not dead are not returned.
 create or replace function rdq._redrive(
   task_ids uuid[],
   run_ats timestamptz[],
@@ -25094,12 +24329,7 @@ begin
 end
 $$;
 
-comment on function rdq._redrive(uuid[], timestamptz[], timestamptz, timestamptz, uuid, text, text, text, boolean) is
-'Moves dead letters back to rdq.due, to another queue or handler if one is given. Every redrive goes through this
-function. The result says why a dead letter was skipped: key_held, a live task has its dedupe key; no_span, it was
-submitted after its own deadline and no other is given; out_of_order, its strict lane has not waited for it;
-locked, by another transaction. Tasks that are not dead are not returned.';
-
+-- Gives tasks that are being redriven their new queue, handler and lane, and returns their tickets with these.
 create or replace function rdq._reroute(tickets rdq._ticket[], to_queue text, to_handler text, to_handler_version text)
 returns rdq._ticket[]
 language plpgsql
@@ -25130,16 +24360,11 @@ begin
 end
 $$;
 
-comment on function rdq._reroute(rdq._ticket[], text, text, text) is
-'Gives tasks that are being redriven their new queue, handler and lane, and returns their tickets with these.';
-
+-- Returns how long a task may take, from its earliest start to its deadline, or null if it has no deadline. A
+-- redrive gives it the same time again. Zero or less means that the task was submitted after its own deadline.
 create or replace function rdq._span(give_up_at timestamptz, run_at timestamptz, created_at timestamptz) returns interval
 language sql immutable parallel safe
 return give_up_at - coalesce(run_at, created_at);
-
-comment on function rdq._span(timestamptz, timestamptz, timestamptz) is
-'Returns how long a task may take, from its earliest start to its deadline, or null if it has no deadline. A
-redrive gives it the same time again. Zero or less means that the task was submitted after its own deadline.';
 
 -- Retry now: an operator ends the backoff of retrying tasks, because their cause is fixed.
 --
@@ -25194,6 +24419,8 @@ the clock was ahead when it was submitted or redriven; `rdq.correct_times` repai
 
 Errors: RD003, RD004 (the task is not retrying), RD007, RD010.';
 
+-- Makes waiting tasks due from start_at or now on, in the given order and at a rate, and returns their new tickets. Skips
+-- those that are due sooner anyway, are locked, or do not wait. No id may be given twice.
 create or replace function rdq._bring_forward(task_ids uuid[], per_second double precision default null, start_at timestamptz default null)
 returns rdq._ticket[]
 language plpgsql
@@ -25222,10 +24449,6 @@ begin
   return coalesce(tickets, '{}');
 end
 $$;
-
-comment on function rdq._bring_forward(uuid[], double precision, timestamptz) is
-'Makes waiting tasks due from start_at or now on, in the given order and at a rate, and returns their new tickets. Skips
-those that are due sooner anyway, are locked, or do not wait. No id may be given twice.';
 
 -- Cancel: ends a task that may still run. It becomes a dead letter with the reason CANCELLED, so nothing is lost.
 --
@@ -25269,6 +24492,7 @@ It also takes a dead letter that recovery may still send, which then stays dead.
 
 Errors: RD003, RD004, RD007, RD010.';
 
+-- Cancels these tasks if they may still run, and at most max_tasks live ones. Skips those that another transaction has locked.
 create or replace function rdq._cancel_many(pending uuid[], in_flight uuid[], max_tasks integer, reason text)
 returns table (queue text, task_id uuid)
 language plpgsql
@@ -25338,9 +24562,8 @@ begin
 end
 $$;
 
-comment on function rdq._cancel_many(uuid[], uuid[], integer, text) is
-'Cancels these tasks if they may still run, and at most max_tasks live ones. Skips those that another transaction has locked.';
-
+-- Returns the matching letters that recovery has sent or may send. A cancel takes them with retrying tasks, by the time of the
+-- submit.
 create or replace function rdq._letters_to_cancel(run rdq.run, criteria jsonb, task_ids uuid[])
 returns table (task_id uuid, queue text, at timestamptz)
 language plpgsql stable
@@ -25371,9 +24594,7 @@ begin
 end
 $$;
 
-comment on function rdq._letters_to_cancel(rdq.run, jsonb, uuid[]) is
-'Returns the matching letters that recovery has sent or may send. A cancel takes them with retrying tasks, by the time of the submit.';
-
+-- Returns those of the tasks that a person has redriven after a time. Whoever decided then to cancel did not mean these.
 create or replace function rdq._redriven_since(task_ids uuid[], since timestamptz) returns setof uuid
 language plpgsql stable
 set enable_seqscan = off
@@ -25390,9 +24611,6 @@ begin
     or (select true from rdq.audit a where a.task_id = g.id and (a.at > since and a.action = 'redrive') is true limit 1);
 end
 $$;
-
-comment on function rdq._redriven_since(uuid[], timestamptz) is
-'Returns those of the tasks that a person has redriven after a time. Whoever decided then to cancel did not mean these.';
 
 -- Archive: puts dead letters aside, and brings them back.
 --
@@ -25448,6 +24666,7 @@ comment on function rdq.restore(uuid, text) is
 'Makes an archived task a dead letter like the others again. It keeps its cause and its time of death. It does not run
 it. Errors: RD003, RD004, RD007, RD010.';
 
+-- Moves tickets from rdq.dead to rdq.archived, and returns them. Skips those that are locked, or that a lane waits for.
 create or replace function rdq._archive(task_ids uuid[], died_until timestamptz) returns setof rdq.archived
 language sql
 set enable_seqscan = off
@@ -25475,9 +24694,7 @@ as $$
   returning *
 $$;
 
-comment on function rdq._archive(uuid[], timestamptz) is
-'Moves tickets from rdq.dead to rdq.archived, and returns them. Skips those that are locked, or that a lane waits for.';
-
+-- Moves tickets from rdq.archived to rdq.dead, and returns them as they were. Skips those that are locked.
 create or replace function rdq._restore(task_ids uuid[]) returns setof rdq.archived
 language sql
 set enable_seqscan = off
@@ -25499,9 +24716,6 @@ as $$
   )
   select (t.ticket).* from taken t
 $$;
-
-comment on function rdq._restore(uuid[]) is
-'Moves tickets from rdq.archived to rdq.dead, and returns them as they were. Skips those that are locked.';
 
 -- Purge: deletes a task that has ended. Retention does that too, and a withdrawal deletes a task that has no history.
 --
@@ -25541,6 +24755,8 @@ comment on function rdq.purge(uuid, text) is
 id, handler and status, and any payloads that were edited, until `rdq.erase_many` or `rdq.purge_audit` removes them.
 Errors: RD003, RD004, RD007, RD010.';
 
+-- Deletes those of the tasks that have ended, or only those that died until died_until, and returns them. Stops at
+-- the time until, and skips tasks that another transaction has locked. Every task with a history is deleted here.
 create or replace function rdq._purge(task_ids uuid[], died_until timestamptz default null, until timestamptz default null)
 returns table (task_id uuid, queue text, status text, dead_reason text)
 language plpgsql
@@ -25626,15 +24842,12 @@ begin
 end
 $$;
 
-comment on function rdq._purge(uuid[], timestamptz, timestamptz) is
-'Deletes those of the tasks that have ended, or only those that died until died_until, and returns them. Stops at
-the time until, and skips tasks that another transaction has locked. Every task with a history is deleted here.';
-
 -- Edits: a redrive may patch or replace payloads, and that of one task also its content type and headers.
 --
 -- A run checks all its tasks at the start, but edits each only in the transaction that sends it. So a wrong edit reaches no more
 -- tasks than the window lets out. The audit keeps the old values of each, and a revert reads them there.
 
+-- Notes in a run how it edits its tasks. Refuses (RD002) edits that do not go with it.
 create or replace function rdq._with_edits(run rdq.run, task_ids uuid[], patches jsonb[], payloads jsonb[]) returns rdq.run
 language plpgsql stable
 as $$
@@ -25671,8 +24884,7 @@ begin
 end
 $$;
 
-comment on function rdq._with_edits(rdq.run, uuid[], jsonb[], jsonb[]) is 'Notes in a run how it edits its tasks. Refuses (RD002) edits that do not go with it.';
-
+-- Refuses (RD002) a patch that is too deep, or was surely not meant as a merge patch.
 create or replace function rdq._check_patch(patch jsonb) returns void
 language plpgsql immutable strict
 as $$
@@ -25688,8 +24900,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_patch(jsonb) is 'Refuses (RD002) a patch that is too deep, or was surely not meant as a merge patch.';
-
+-- Refuses (RD002) a run unless its patch, or else edits, can be applied to all its tasks.
 create or replace function rdq._check_editable(run rdq.run, task_ids uuid[], edits jsonb[]) returns void
 language plpgsql stable
 set enable_nestloop = on
@@ -25747,8 +24958,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_editable(rdq.run, uuid[], jsonb[]) is 'Refuses (RD002) a run unless its patch, or else edits, can be applied to all its tasks.';
-
+-- Edits the tasks that a run has just sent, in this transaction.
 create or replace function rdq._apply_edits(run rdq.run, task_ids uuid[]) returns void
 language plpgsql
 -- Runs with the settings of _send_letters().
@@ -25781,16 +24991,14 @@ begin
 end
 $$;
 
-comment on function rdq._apply_edits(rdq.run, uuid[]) is 'Edits the tasks that a run has just sent, in this transaction.';
-
+-- Tells whether two payloads have the same values, and write their numbers alike.
 create or replace function rdq._is_same_json(one bytea, other bytea) returns boolean
 language sql immutable
 -- As jsonb, 1999.0 and 1999 are equal, but their texts are not. An exponent is lost in both, so its letter is counted too.
 return rdq._readable_jsonb(one)::text = rdq._readable_jsonb(other)::text
   and regexp_count(rdq._as_text(one) collate "C", '[0-9][eE]') = regexp_count(rdq._as_text(other) collate "C", '[0-9][eE]');
 
-comment on function rdq._is_same_json(bytea, bytea) is 'Tells whether two payloads have the same values, and write their numbers alike.';
-
+-- Refuses (RD002, RD006) a redrive with values that a submit to its queue would refuse too, or with a redacted payload.
 create or replace function rdq._check_redriven(
   task rdq.task,
   to_queue text,
@@ -25831,9 +25039,8 @@ begin
 end
 $$;
 
-comment on function rdq._check_redriven(rdq.task, text, bytea, text, jsonb, timestamptz, timestamptz) is
-'Refuses (RD002, RD006) a redrive with values that a submit to its queue would refuse too, or with a redacted payload.';
-
+-- Replaces the payload, content type or headers of a task whose ticket the caller has taken. Returns what is
+-- different now. Only this function, _reroute() and _restore_payload() change what a producer has submitted.
 create or replace function rdq._edit(was rdq.task, payload bytea, content_type text, headers jsonb, out before jsonb, out after jsonb)
 language plpgsql
 as $$
@@ -25868,10 +25075,7 @@ begin
 end
 $$;
 
-comment on function rdq._edit(rdq.task, bytea, text, jsonb) is
-'Replaces the payload, content type or headers of a task whose ticket the caller has taken. Returns what is
-different now. Only this function, _reroute() and _restore_payload() change what a producer has submitted.';
-
+-- Returns the values of a task that a redrive may change, as the audit keeps them. The payload is in base64.
 create or replace function rdq._editable(task rdq.task) returns jsonb
 language sql stable
 return jsonb_build_object(
@@ -25884,9 +25088,7 @@ return jsonb_build_object(
   'lane', rdq._clip(task.lane, 1024)
 );
 
-comment on function rdq._editable(rdq.task) is
-'Returns the values of a task that a redrive may change, as the audit keeps them. The payload is in base64.';
-
+-- Returns the payload of a task after a patch. Refuses (RD002) one that is not JSON.
 create or replace function rdq._patched(task rdq.task, patch jsonb) returns bytea
 language plpgsql stable
 as $$
@@ -25907,9 +25109,7 @@ exception when data_exception or program_limit_exceeded then
 end
 $$;
 
-comment on function rdq._patched(rdq.task, jsonb) is
-'Returns the payload of a task after a patch. Refuses (RD002) one that is not JSON.';
-
+-- Applies a JSON merge patch (RFC 7396, section 2). Values that it does not name keep their text and their order.
 create or replace function rdq._merge_patch(target json, patch jsonb) returns text
 language plpgsql stable
 as $$
@@ -25929,13 +25129,12 @@ begin
 end
 $$;
 
-comment on function rdq._merge_patch(json, jsonb) is
-'Applies a JSON merge patch (RFC 7396, section 2). Values that it does not name keep their text and their order.';
-
 -- Recover: the redrive that needs no person. It decides which tasks may be sent without one, and gives each an extra attempt.
 --
 -- sql/recovery decides when. Whoever sends, or changes what recovery knows of a queue, has locked its row in rdq.recovery_queue.
 
+-- Decides whether recovery may send a task, by its last failure. letter is null for a retrying one. A doubtful refusal must also
+-- count (recovery/doubtful.sql), and a parked letter must follow a recovered head (recovery/deliver.sql).
 create or replace function rdq._recovers(
   settings rdq.queue, letter rdq.dead, failure rdq.attempt, is_recent boolean, is_late boolean, may_have_happened boolean
 ) returns boolean
@@ -25958,10 +25157,8 @@ return (
   end
 ) is true;
 
-comment on function rdq._recovers(rdq.queue, rdq.dead, rdq.attempt, boolean, boolean, boolean) is
-'Decides whether recovery may send a task, by its last failure. letter is null for a retrying one. A doubtful refusal must also
-count (recovery/doubtful.sql), and a parked letter must follow a recovered head (recovery/deliver.sql).';
-
+-- Says of each task whether recovery may send it: now, later, never, or it is gone or superseded. since is when a letter died,
+-- or when a retrying task had own_failure, the last that was no extra attempt.
 create or replace function rdq._candidates(queue text, task_ids uuid[])
 returns table (
   task_id uuid, verdict text, handler text, lane_id uuid, life integer, seq bigint, give_up_at timestamptz, since timestamptz,
@@ -26048,10 +25245,7 @@ begin
 end
 $$;
 
-comment on function rdq._candidates(text, uuid[]) is
-'Says of each task whether recovery may send it: now, later, never, or it is gone or superseded. since is when a letter died, or when a
-retrying task had own_failure, the last that was no extra attempt.';
-
+-- Returns the unfinished runs of people that may take tasks of a queue.
 create or replace function rdq._runs_of_people(queue text) returns setof rdq.run
 language sql stable
 -- Inlined. Reads run_open.
@@ -26065,8 +25259,8 @@ as $$
     and coalesce(r.filter ->> 'queue' = queue collate "C", rdq._permitted(queue, r.queues))
 $$;
 
-comment on function rdq._runs_of_people(text) is 'Returns the unfinished runs of people that may take tasks of a queue.';
-
+-- Returns those of the tasks that recovery leaves to a run: what that has sent, or has yet to get to. If it has more than
+-- 10,000 tasks left, these are not read, and all that had failed at its start count.
 create or replace function rdq._wanted_by(run rdq.run, task_ids uuid[], failed_ats timestamptz[]) returns setof uuid
 language plpgsql stable
 -- Runs with the settings of _candidates() or recoveries().
@@ -26083,18 +25277,15 @@ begin
 end
 $$;
 
-comment on function rdq._wanted_by(rdq.run, uuid[], timestamptz[]) is
-'Returns those of the tasks that recovery leaves to a run: what that has sent, or has yet to get to. If it has more than 10,000 tasks
-left, these are not read, and all that had failed at its start count.';
-
+-- Locks and returns the row of a queue that recovers; null if another transaction has it.
 create or replace function rdq._lock_recovery(queue text) returns rdq.recovery_queue
 language sql
 as $$
   select r from rdq.recovery_queue r where r.queue = _lock_recovery.queue collate "C" for update skip locked
 $$;
 
-comment on function rdq._lock_recovery(text) is 'Locks and returns the row of a queue that recovers; null if another transaction has it.';
-
+-- Takes the tickets and dedupe keys of dead letters that the caller has locked, and returns their ids. Leaves those whose key
+-- is held.
 create or replace function rdq._take_letters(task_ids uuid[]) returns uuid[]
 language plpgsql
 -- Runs with the settings of its callers.
@@ -26108,16 +25299,14 @@ begin
 end
 $$;
 
-comment on function rdq._take_letters(uuid[]) is
-'Takes the tickets and dedupe keys of dead letters that the caller has locked, and returns their ids. Leaves those whose key is held.';
-
+-- Tells whether the delay of a task has passed, or news lets it go early.
 create or replace function rdq._may_go(task rdq.recovery_task, has_news boolean) returns boolean
 language sql volatile
 return task.due_at <= clock_timestamp() and task.tries_left > 0
   or has_news and task.due_at is not null and task.news_left > 0 and task.tries_left > 1;
 
-comment on function rdq._may_go(rdq.recovery_task, boolean) is 'Tells whether the delay of a task has passed, or news lets it go early.';
-
+-- Sends those of the tasks that recovery follows and may send now, each for one attempt, and returns their ids. Without a run
+-- it is a probe.
 create or replace function rdq._send_extra(queue text, task_ids uuid[], run_id uuid, start_at timestamptz, per_second double precision default null)
 returns uuid[]
 language plpgsql
@@ -26165,9 +25354,7 @@ begin
 end
 $$;
 
-comment on function rdq._send_extra(text, uuid[], uuid, timestamptz, double precision) is
-'Sends those of the tasks that recovery follows and may send now, each for one attempt, and returns their ids. Without a run it is a probe.';
-
+-- Puts back what a run of recovery, or a recovery itself, has sent and no worker has claimed.
 create or replace function rdq._recall_sent(sender uuid) returns uuid[]
 language plpgsql
 set enable_seqscan = off
@@ -26181,8 +25368,7 @@ begin
 end
 $$;
 
-comment on function rdq._recall_sent(uuid) is 'Puts back what a run of recovery, or a recovery itself, has sent and no worker has claimed.';
-
+-- Stops or resumes the recovery of some causes for a person. Waits up to five seconds for a tick, then refuses (RD010).
 create or replace function rdq._set_stop(queue text, fingerprints text[], is_stopped boolean, reason text) returns void
 language plpgsql
 set lock_timeout = '5s'
@@ -26211,11 +25397,10 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._set_stop(text, text[], boolean, text) is
-'Stops or resumes the recovery of some causes for a person. Waits up to five seconds for a tick, then refuses (RD010).';
-
 -- Recovering tasks: which tasks may still run without a person, and until when. A cancel takes these, and people are told of them.
 
+-- Returns those of the tasks that recovery may yet send. head is a task's letter or, if that is parked, the first letter of its
+-- lane.
 create or replace function rdq._may_recover(queue text, task_ids uuid[])
 returns table (task_id uuid, until timestamptz, head rdq.dead)
 language sql stable
@@ -26231,9 +25416,7 @@ as $$
     and ((h.letter).task_id is null or (select o.verdict in ('now', 'later') from rdq._candidates(queue, array[(h.letter).task_id]) o))
 $$;
 
-comment on function rdq._may_recover(text, uuid[]) is
-'Returns those of the tasks that recovery may yet send. head is a task''s letter or, if that is parked, the first letter of its lane.';
-
+-- Returns until when recovery tries a task that the caller may see, or null.
 create or replace function rdq._recover_until(queue text, task_id uuid) returns timestamptz
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -26262,8 +25445,6 @@ begin
 end
 $$;
 
-comment on function rdq._recover_until(text, uuid) is 'Returns until when recovery tries a task that the caller may see, or null.';
-
 create or replace view rdq.recovering_tasks with (security_barrier) as
 select k.task_id, k.queue, t.handler, t.lane, k.status, u.recover_until
 from rdq.queue_setting s
@@ -26280,6 +25461,7 @@ comment on view rdq.recovering_tasks is
 'The tasks that rdq keeps trying because of the setting `recover`. It shows the queues that you may see. `recover_until` is the end of
 `within`, or the deadline if that is sooner. `rdq.cancel` ends it. Each row is looked up by itself; `rdq.recoveries` counts many faster.';
 
+-- Says how many letters of a redrive recovery would send anyway, and how many it holds to be stale.
 create or replace function rdq._recovery_warnings(run rdq.run, criteria jsonb, task_ids uuid[]) returns setof text
 language sql stable
 -- Inlined. Looks up about 200 letters.
@@ -26297,9 +25479,6 @@ as $$
   ) w (letters, words)
   where w.letters > 0
 $$;
-
-comment on function rdq._recovery_warnings(rdq.run, jsonb, uuid[]) is
-'Says how many letters of a redrive recovery would send anyway, and how many it holds to be stale.';
 
 create or replace function rdq.left_out(queue text, task_ids uuid[] default null) returns table (reason text, words text, letters bigint)
 language plpgsql stable security definer
@@ -26337,6 +25516,7 @@ has `recover`.
 
 Errors: RD001, RD007.';
 
+-- Says why a source that recovers leaves out some of the newest 100 dead letters of a filter, or returns null.
 create or replace function rdq._left_out_in_words(queue text, filter jsonb) returns text
 language plpgsql stable
 set enable_seqscan = off
@@ -26355,9 +25535,7 @@ begin
 end
 $$;
 
-comment on function rdq._left_out_in_words(text, jsonb) is
-'Says why a source that recovers leaves out some of the newest 100 dead letters of a filter, or returns null.';
-
+-- Counts those of a source's dead letters that recovery leaves out, by reason.
 create or replace function rdq._reasons_left_out(queue text, examined rdq.dead[]) returns table (reason text, words text, letters bigint)
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -26395,8 +25573,6 @@ begin
   group by w.code, w.words;
 end
 $$;
-
-comment on function rdq._reasons_left_out(text, rdq.dead[]) is 'Counts those of a source''s dead letters that recovery leaves out, by reason.';
 
 -- Review: a broker's letter is left out of recovery only while the reason holds.
 --
@@ -26535,6 +25711,7 @@ would still refuse to send it.
 
 Errors: RD001, RD002, RD007, RD010.';
 
+-- Tells whether a setting or a right can end the reason for which a letter is left out.
 create or replace function rdq._may_pass(headers jsonb) returns boolean
 language sql immutable
 return case headers ->> 'rdq_recovery'
@@ -26543,8 +25720,7 @@ return case headers ->> 'rdq_recovery'
   else headers ->> 'rdq_recovery' in ('no_destination', 'may_differ', 'unsendable', 'fans_out')
 end is true;
 
-comment on function rdq._may_pass(jsonb) is 'Tells whether a setting or a right can end the reason for which a letter is left out.';
-
+-- Returns the headers of a letter, with the verdict on its new description.
 create or replace function rdq._reviewed_headers(task rdq.task, letter jsonb) returns jsonb
 language plpgsql stable
 -- Runs with the settings of review_letters().
@@ -26568,8 +25744,6 @@ begin
   ));
 end
 $$;
-
-comment on function rdq._reviewed_headers(rdq.task, jsonb) is 'Returns the headers of a letter, with the verdict on its new description.';
 
 -- Request: reads the verb, filter and options of a run, and refuses what cannot be done before anything is changed.
 --
@@ -26597,6 +25771,7 @@ $$;
 comment on function rdq.run_parameters() is
 'Lists the keys of the filter and the options of `rdq.start_run`. Each has the kind of its value and the verbs that take it.';
 
+-- Reads the options of a verb. Refuses (RD002) an unknown verb, key or value.
 create or replace function rdq._read_options(verb text, options jsonb) returns jsonb
 language plpgsql stable
 as $$
@@ -26614,8 +25789,7 @@ begin
 end
 $$;
 
-comment on function rdq._read_options(text, jsonb) is 'Reads the options of a verb. Refuses (RD002) an unknown verb, key or value.';
-
+-- Returns a run that has done nothing. Until it has an id, it only describes a call, such as one for a single task.
 create or replace function rdq._new_run(verb text, reason text, filter jsonb default '{}') returns rdq.run
 language plpgsql
 as $$
@@ -26638,9 +25812,8 @@ begin
 end
 $$;
 
-comment on function rdq._new_run(text, text, jsonb) is
-'Returns a run that has done nothing. Until it has an id, it only describes a call, such as one for a single task.';
-
+-- Returns the run that a caller asks for, with options that _read_options() has read. Refuses (RD001, RD002, RD003, RD007) an
+-- invalid one. If there is a precondition, it locks the queues, and narrows the filter to what came before seen_at.
 create or replace function rdq._requested(verb text, filter jsonb, options jsonb, task_ids uuid[]) returns rdq.run
 language plpgsql
 as $$
@@ -26696,16 +25869,13 @@ begin
 end
 $$;
 
-comment on function rdq._requested(text, jsonb, jsonb, uuid[]) is
-'Returns the run that a caller asks for, with options that _read_options() has read. Refuses (RD001, RD002, RD003, RD007) an invalid
-one. If there is a precondition, it locks the queues, and narrows the filter to what came before seen_at.';
-
+-- Returns what identifies a request of the caller's role, or null.
 create or replace function rdq._request_hash(request_id text) returns bytea
 language sql stable
 return sha256(convert_to(quote_literal(rdq._caller()) || request_id, 'UTF8'));
 
-comment on function rdq._request_hash(text) is 'Returns what identifies a request of the caller''s role, or null.';
-
+-- Returns the states that a run selects: those that are given, or else all that its verb takes of tasks that are named by their
+-- ids, and the usual ones of others. Refuses (RD002) a state that the verb does not take.
 create or replace function rdq._read_states(verb text, given jsonb, is_named boolean) returns text[]
 language plpgsql stable
 as $$
@@ -26728,10 +25898,7 @@ begin
 end
 $$;
 
-comment on function rdq._read_states(text, jsonb, boolean) is
-'Returns the states that a run selects: those that are given, or else all that its verb takes of tasks that are named by their ids,
-and the usual ones of others. Refuses (RD002) a state that the verb does not take.';
-
+-- Refuses (RD002) a null in the filter of a run, as from a subquery that found no row.
 create or replace function rdq._check_no_null(filter jsonb) returns void
 language plpgsql immutable
 as $$
@@ -26746,8 +25913,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_no_null(jsonb) is 'Refuses (RD002) a null in the filter of a run, as from a subquery that found no row.';
-
+-- Refuses (RD002) an invalid pace.
 create or replace function rdq._check_rate(spread interval, per_second double precision) returns void
 language plpgsql immutable
 as $$
@@ -26762,8 +25928,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_rate(interval, double precision) is 'Refuses (RD002) an invalid pace.';
-
+-- Adds up the rows of _choose() in a run.
 create or replace function rdq._with_counts(run rdq.run, counts jsonb) returns rdq.run
 language plpgsql stable
 as $$
@@ -26783,8 +25948,8 @@ begin
 end
 $$;
 
-comment on function rdq._with_counts(rdq.run, jsonb) is 'Adds up the rows of _choose() in a run.';
-
+-- Refuses (RD002, RD003, RD004, RD006, RD007) a run whose precondition does not hold, or that could not be applied to all its
+-- tasks.
 create or replace function rdq._check_run(run rdq.run, options jsonb, task_ids uuid[], edits jsonb[]) returns void
 language plpgsql stable
 as $$
@@ -26803,9 +25968,8 @@ begin
 end
 $$;
 
-comment on function rdq._check_run(rdq.run, jsonb, uuid[], jsonb[]) is
-'Refuses (RD002, RD003, RD004, RD006, RD007) a run whose precondition does not hold, or that could not be applied to all its tasks.';
-
+-- Refuses (RD004) if an unfinished run that began after seen_at will take selected tasks, or if an action since then may have
+-- added some.
 create or replace function rdq._check_no_newer(run rdq.run, task_ids uuid[], seen_at timestamptz) returns void
 language plpgsql stable
 as $$
@@ -26846,9 +26010,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_no_newer(rdq.run, uuid[], timestamptz) is
-'Refuses (RD004) if an unfinished run that began after seen_at will take selected tasks, or if an action since then may have added some.';
-
+-- Returns the five newest unfinished runs that will take selected tasks, and how many.
 create or replace function rdq._rivals(run rdq.run, task_ids uuid[], chosen uuid[], began_after timestamptz)
 returns table (verb text, run_id uuid, actor text, shared bigint)
 language plpgsql stable
@@ -26883,9 +26045,7 @@ begin
 end
 $$;
 
-comment on function rdq._rivals(rdq.run, uuid[], uuid[], timestamptz) is
-'Returns the five newest unfinished runs that will take selected tasks, and how many.';
-
+-- Refuses (RD004) if more dead letters match than were seen, or none.
 create or replace function rdq._check_seen_count(matched bigint, seen_count bigint) returns void
 language plpgsql immutable
 as $$
@@ -26903,8 +26063,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_seen_count(bigint, bigint) is 'Refuses (RD004) if more dead letters match than were seen, or none.';
-
+-- Refuses (RD004) a redrive that would break a strict order, unless that was allowed.
 create or replace function rdq._check_in_order(run rdq.run, task_ids uuid[]) returns void
 language plpgsql
 set enable_nestloop = on
@@ -26933,9 +26092,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_in_order(rdq.run, uuid[]) is
-'Refuses (RD004) a redrive that would break a strict order, unless that was allowed.';
-
+-- Refuses (RD006) a redrive that would bring a queue a larger payload than it accepts.
 create or replace function rdq._check_fit(run rdq.run, task_ids uuid[]) returns void
 language plpgsql
 set enable_nestloop = on
@@ -26961,11 +26118,10 @@ begin
 end
 $$;
 
-comment on function rdq._check_fit(rdq.run, uuid[]) is
-'Refuses (RD006) a redrive that would bring a queue a larger payload than it accepts.';
-
 -- Warnings: what a preview says could go wrong with a redrive. Beyond 10,000 tasks, those that need the task's row are estimated.
 
+-- Returns warnings about what could go wrong if a redrive started now, one sentence each. counts are those of
+-- _preview().
 create or replace function rdq._letter_warnings(run rdq.run, task_ids uuid[], counts jsonb) returns text[]
 language plpgsql stable
 set enable_nestloop = on
@@ -27066,10 +26222,7 @@ begin
 end
 $$;
 
-comment on function rdq._letter_warnings(rdq.run, uuid[], jsonb) is
-'Returns warnings about what could go wrong if a redrive started now, one sentence each. counts are those of
-_preview().';
-
+-- Warns of retrying tasks whose next attempt is their last, since ending a backoff resets no budget.
 create or replace function rdq._retry_warnings(task_ids uuid[]) returns text[]
 language plpgsql stable
 as $$
@@ -27090,9 +26243,8 @@ begin
 end
 $$;
 
-comment on function rdq._retry_warnings(uuid[]) is
-'Warns of retrying tasks whose next attempt is their last, since ending a backoff resets no budget.';
-
+-- Warns of fields in which a sample of the tasks differs, of arrays, and of a name that is written like a path. No slow start
+-- notices a wrong payload that the receiver accepts.
 create or replace function rdq._edit_warnings(run rdq.run, task_ids uuid[]) returns text[]
 language plpgsql stable
 set enable_nestloop = on
@@ -27139,10 +26291,7 @@ begin
 end
 $$;
 
-comment on function rdq._edit_warnings(rdq.run, uuid[]) is
-'Warns of fields in which a sample of the tasks differs, of arrays, and of a name that is written like a path. No slow start notices
-a wrong payload that the receiver accepts.';
-
+-- Says where a redrive would send the letters of brokers, and how many of them it cannot send.
 create or replace function rdq._broker_warnings(run rdq.run, task_ids uuid[]) returns text[]
 language plpgsql stable
 set enable_nestloop = on
@@ -27210,9 +26359,6 @@ begin
 end
 $$;
 
-comment on function rdq._broker_warnings(rdq.run, uuid[]) is
-'Says where a redrive would send the letters of brokers, and how many of them it cannot send.';
-
 -- Preview: what a run would take, and what could go wrong. It reads the same selection as the start, and makes the same checks.
 
 create or replace function rdq.preview_run(
@@ -27247,6 +26393,7 @@ comment on function rdq.preview_run(text, jsonb, jsonb, uuid[], jsonb[], jsonb[]
 
 Errors: those of `rdq.start_run`.';
 
+-- Does the work of preview_run() for a requested run.
 create or replace function rdq._preview_run(
   run rdq.run, options jsonb, task_ids uuid[], edits jsonb[],
   out matched bigint, out states jsonb, out left_out jsonb, out groups jsonb, out warnings text[]
@@ -27325,8 +26472,7 @@ begin
 end
 $$;
 
-comment on function rdq._preview_run(rdq.run, jsonb, uuid[], jsonb[]) is 'Does the work of preview_run() for a requested run.';
-
+-- Groups up to 2,000 of the selected tasks by their last failure, as _preview() does.
 create or replace function rdq._sampled_groups(run rdq.run, task_ids uuid[], chosen uuid[]) returns jsonb
 language plpgsql stable
 set enable_nestloop = on
@@ -27374,9 +26520,7 @@ begin
 end
 $$;
 
-comment on function rdq._sampled_groups(rdq.run, uuid[], uuid[]) is
-'Groups up to 2,000 of the selected tasks by their last failure, as _preview() does.';
-
+-- Returns a warning for each run of _rivals().
 create or replace function rdq._rival_warnings(run rdq.run, task_ids uuid[], chosen uuid[]) returns text[]
 language sql stable
 return array(
@@ -27384,14 +26528,13 @@ return array(
   from rdq._rivals(run, task_ids, chosen, '-infinity') o
 );
 
-comment on function rdq._rival_warnings(rdq.run, uuid[], uuid[]) is 'Returns a warning for each run of _rivals().';
-
 -- Batches: the ids of a run's tasks, about a thousand in a row. A row for each task would be written three times.
 --
 -- A run's start stores all its ids, and only parked letters join later. A batch is pending until it has a fate. A step takes the first
 -- pending ones apart, and writes their ids back: with their fate, as still pending, or put off until a lane can take them.
 -- Only whoever has locked the row of the run changes its batches.
 
+-- Stores ids of a run at a place in its order. From 2,000 on, each thousand gets the next place.
 create or replace function rdq._add_batch(
   run_id uuid, place bigint, state text, task_ids uuid[],
   fate text default null, waits_for text default null, queue text default null, lane_id uuid default null
@@ -27406,9 +26549,8 @@ begin
 end
 $$;
 
-comment on function rdq._add_batch(uuid, bigint, text, uuid[], text, text, text, uuid) is
-'Stores ids of a run at a place in its order. From 2,000 on, each thousand gets the next place.';
-
+-- Deletes the next pending batches of one state, until it has enough ids, and returns their ids in order; null if there is
+-- none. It passes those that wait for a lane or queue in closed.
 create or replace function rdq._take_batches(
   run_id uuid, closed uuid[], enough bigint, out state text, out first_place bigint, out last_place bigint, out task_ids uuid[]
 )
@@ -27448,10 +26590,7 @@ begin
 end
 $$;
 
-comment on function rdq._take_batches(uuid, uuid[], bigint) is
-'Deletes the next pending batches of one state, until it has enough ids, and returns their ids in order; null if there is none. It passes those that wait
-for a lane or queue in closed.';
-
+-- Tells whether a run has tasks left to get to.
 create or replace function rdq._has_pending(run_id uuid) returns boolean
 language plpgsql stable
 set enable_seqscan = off
@@ -27462,8 +26601,7 @@ begin
 end
 $$;
 
-comment on function rdq._has_pending(uuid) is 'Tells whether a run has tasks left to get to.';
-
+-- Returns the tasks that a run has yet to get to, with the states in which they were selected.
 create or replace function rdq._pending(run_id uuid) returns table (task_id uuid, state text)
 language sql stable
 -- Inlined.
@@ -27471,8 +26609,7 @@ as $$
   select unnest(b.task_ids), b.state from rdq.batch b where b.run_id = _pending.run_id and b.fate is null
 $$;
 
-comment on function rdq._pending(uuid) is 'Returns the tasks that a run has yet to get to, with the states in which they were selected.';
-
+-- Lets these pending tasks of a run go first.
 create or replace function rdq._move_to_front(run_id uuid, state text, task_ids uuid[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -27496,8 +26633,7 @@ begin
 end
 $$;
 
-comment on function rdq._move_to_front(uuid, text, uuid[]) is 'Lets these pending tasks of a run go first.';
-
+-- Returns a place before, or after, all pending batches of a run.
 create or replace function rdq._end_place(run_id uuid, at_front boolean) returns bigint
 language plpgsql stable
 set enable_seqscan = off
@@ -27516,8 +26652,7 @@ begin
 end
 $$;
 
-comment on function rdq._end_place(uuid, boolean) is 'Returns a place before, or after, all pending batches of a run.';
-
+-- Deletes the edits of runs that have ended, and the ids and the patch of one that ended thirty days ago. Its counts stay.
 create or replace function rdq._forget_runs(max_rows integer) returns void
 language plpgsql
 set enable_seqscan = off
@@ -27559,13 +26694,12 @@ begin
 end
 $$;
 
-comment on function rdq._forget_runs(integer) is 'Deletes the edits of runs that have ended, and the ids and the patch of one that ended thirty days ago. Its counts stay.';
-
 -- Record: what the audit and listeners are told of a run.
 --
 -- Its start, its steering and its halts are audited as start_VERB, pause_VERB and so on. So is each batch, but for dead letters that are
 -- redriven, whose histories show it. Programs read these rows, so they keep the names and keys that they were released with.
 
+-- Audits the start of a run, and returns the queues of its tasks. counts are the rows of _choose().
 create or replace function rdq._audit_start(run rdq.run, counts jsonb) returns text[]
 language plpgsql
 as $$
@@ -27606,8 +26740,7 @@ begin
 end
 $$;
 
-comment on function rdq._audit_start(rdq.run, jsonb) is 'Audits the start of a run, and returns the queues of its tasks. counts are the rows of _choose().';
-
+-- Writes a row of the audit about a run.
 create or replace function rdq._audit_run(
   run rdq.run, event text, reason text, affected bigint default 1,
   before jsonb default null, after jsonb default null, queue text default null, filter jsonb default null
@@ -27621,14 +26754,12 @@ as $$
   )
 $$;
 
-comment on function rdq._audit_run(rdq.run, text, text, bigint, jsonb, jsonb, text, jsonb) is 'Writes a row of the audit about a run.';
-
+-- Names a run in the filter of the audit, whose column redrive_id is for redrives.
 create or replace function rdq._run_key(run rdq.run) returns jsonb
 language sql stable
 return jsonb_build_object(case run.verb when 'purge' then 'purge_id' else 'run_id' end, run.run_id);
 
-comment on function rdq._run_key(rdq.run) is 'Names a run in the filter of the audit, whose column redrive_id is for redrives.';
-
+-- Returns the row of the audit for a batch of a run, as _act() takes it.
 create or replace function rdq._batch_entry(run rdq.run, state text) returns jsonb
 language sql stable
 return case
@@ -27640,14 +26771,12 @@ return case
   )
 end;
 
-comment on function rdq._batch_entry(rdq.run, text) is 'Returns the row of the audit for a batch of a run, as _act() takes it.';
-
+-- Adds up the members of an object.
 create or replace function rdq._sum(counts jsonb) returns bigint
 language sql immutable
 return (select coalesce(sum(c.value::bigint), 0) from jsonb_each(counts) c);
 
-comment on function rdq._sum(jsonb) is 'Adds up the members of an object.';
-
+-- Returns the counts of a run as the audit keeps them.
 create or replace function rdq._audited_counts(run rdq.run) returns jsonb
 language sql stable
 return case run.verb
@@ -27658,8 +26787,8 @@ return case run.verb
   else jsonb_build_object('matched', run.matched, case run.verb when 'purge' then 'purged' else 'done' end, run.done)
 end;
 
-comment on function rdq._audited_counts(rdq.run) is 'Returns the counts of a run as the audit keeps them.';
-
+-- Announces the state of a run, as JSON: NOTIFY rdq_redrive with redrive_id, or for other verbs rdq_run with run_id. It does
+-- not say why, because any role that can connect can listen.
 create or replace function rdq._announce_run(run rdq.run) returns void
 language sql
 as $$
@@ -27669,10 +26798,7 @@ as $$
   )
 $$;
 
-comment on function rdq._announce_run(rdq.run) is
-'Announces the state of a run, as JSON: NOTIFY rdq_redrive with redrive_id, or for other verbs rdq_run with run_id. It does not say
-why, because any role that can connect can listen.';
-
+-- Submits the event of a redrive that has just halted, once to each target.
 create or replace function rdq._tell_halt(run rdq.run) returns void
 language plpgsql
 set enable_seqscan = off
@@ -27708,8 +26834,6 @@ begin
 end
 $$;
 
-comment on function rdq._tell_halt(rdq.run) is 'Submits the event of a redrive that has just halted, once to each target.';
-
 -- Window: how many tasks a redrive may have out. A task is out from when it is sent until it succeeds, so also after it has died.
 --
 --                 first   growth   is open                          halts (judge.sql)
@@ -27723,6 +26847,7 @@ comment on function rdq._tell_halt(rdq.run) is 'Submits the event of a redrive t
 -- A resume begins a new round, which has earned nothing yet. A slow start sends new first tasks, then the rest, and last what was
 -- failing or dead, so that a few hopeless tasks cannot halt every round. Where an order is kept, those have to come first.
 
+-- Gives a run the window of slow start.
 create or replace function rdq._with_slow_start(run rdq.run) returns rdq.run
 language plpgsql immutable
 as $$
@@ -27737,8 +26862,7 @@ begin
 end
 $$;
 
-comment on function rdq._with_slow_start(rdq.run) is 'Gives a run the window of slow start.';
-
+-- Fits a slow start to the queues of its tasks. If one keeps an order, the oldest tasks go first.
 create or replace function rdq._suited_to(run rdq.run, queues text[]) returns rdq.run
 language plpgsql stable
 as $$
@@ -27754,26 +26878,22 @@ begin
 end
 $$;
 
-comment on function rdq._suited_to(rdq.run, text[]) is 'Fits a slow start to the queues of its tasks. If one keeps an order, the oldest tasks go first.';
-
+-- Counts the tasks that a redrive has sent, and whose end it has not counted.
 create or replace function rdq._undecided(run rdq.run) returns bigint
 language sql immutable
 return case run.verb when 'redrive' then run.done - run.succeeded - run.died - run.cancelled else 0 end;
 
-comment on function rdq._undecided(rdq.run) is 'Counts the tasks that a redrive has sent, and whose end it has not counted.';
-
+-- Tells whether a run waits for all its first tasks to succeed.
 create or replace function rdq._is_on_trial(run rdq.run) returns boolean
 language sql immutable
 return not run.is_open and run.window_growth is null;
 
-comment on function rdq._is_on_trial(rdq.run) is 'Tells whether a run waits for all its first tasks to succeed.';
-
+-- Returns how many tasks a run may have out, or null if its window is open.
 create or replace function rdq._window_size(run rdq.run) returns bigint
 language sql immutable
 return case when not run.is_open then run.window_first + coalesce(run.window_growth, 0) * run.round_succeeded end;
 
-comment on function rdq._window_size(rdq.run) is 'Returns how many tasks a run may have out, or null if its window is open.';
-
+-- Returns how many tasks a run may take now, and what limits that; null if only max_tasks does. held is that of _pressure().
 create or replace function rdq._room_in(run rdq.run, held bigint, max_tasks integer, out tasks bigint, out limit_by text)
 language plpgsql
 as $$
@@ -27802,9 +26922,7 @@ begin
 end
 $$;
 
-comment on function rdq._room_in(rdq.run, bigint, integer) is
-'Returns how many tasks a run may take now, and what limits that; null if only max_tasks does. held is that of _pressure().';
-
+-- Opens the window of a trial that the judge has passed, or that has nothing left to try.
 create or replace function rdq._opened_if_proven(run rdq.run) returns rdq.run
 language plpgsql stable
 as $$
@@ -27819,8 +26937,7 @@ begin
 end
 $$;
 
-comment on function rdq._opened_if_proven(rdq.run) is 'Opens the window of a trial that the judge has passed, or that has nothing left to try.';
-
+-- Forgets what a run has earned and lost, and puts its first tasks in front.
 create or replace function rdq._begin_round(run rdq.run) returns rdq.run
 language plpgsql
 as $$
@@ -27843,8 +26960,7 @@ begin
 end
 $$;
 
-comment on function rdq._begin_round(rdq.run) is 'Forgets what a run has earned and lost, and puts its first tasks in front.';
-
+-- Chooses the tasks that go first: spread over causes, lanes and ages, since a fix may cure only some.
 create or replace function rdq._first_tasks(run rdq.run) returns table (state text, task_ids uuid[])
 language plpgsql stable
 set enable_seqscan = off
@@ -27902,8 +27018,7 @@ begin
 end
 $$;
 
-comment on function rdq._first_tasks(rdq.run) is 'Chooses the tasks that go first: spread over causes, lanes and ages, since a fix may cure only some.';
-
+-- Decides how a stopped run would go on.
 create or replace function rdq._on_resume(run rdq.run) returns text
 language sql immutable
 return case
@@ -27913,8 +27028,7 @@ return case
   else 'open'
 end;
 
-comment on function rdq._on_resume(rdq.run) is 'Decides how a stopped run would go on.';
-
+-- Begins a new round for a run that is resumed, in which only later failures count.
 create or replace function rdq._next_round(run rdq.run) returns rdq.run
 language plpgsql
 set enable_seqscan = off
@@ -27951,8 +27065,8 @@ begin
 end
 $$;
 
-comment on function rdq._next_round(rdq.run) is 'Begins a new round for a run that is resumed, in which only later failures count.';
-
+-- Starts tasks of an earlier round again: redrives those that are dead, and makes those that wait due. It leaves what somebody
+-- else has redriven, cancelled or archived since, and letters whose edit was undone.
 create or replace function rdq._send_again(run rdq.run, task_ids uuid[]) returns rdq.run
 language plpgsql
 set enable_seqscan = off
@@ -27990,10 +27104,6 @@ begin
 end
 $$;
 
-comment on function rdq._send_again(rdq.run, uuid[]) is
-'Starts tasks of an earlier round again: redrives those that are dead, and makes those that wait due. It leaves what somebody else has
-redriven, cancelled or archived since, and letters whose edit was undone.';
-
 -- Holds: a redrive passes the lanes and queues that cannot take its tasks now, and returns to them.
 --
 -- No redrive sends to a paused queue, where all would be due at once when it is resumed. One with a window also passes a lane that
@@ -28004,6 +27114,8 @@ redriven, cancelled or archived since, and letters whose edit was undone.';
 -- limit grows to twice what the workers have taken between two steps, and falls back when a task is overdue. A lane with a
 -- limit of its own gets only what it can start in five seconds, so its tasks are not overdue while they wait for that limit.
 
+-- Counts the due tasks of a redrive: those that wait for a worker, those that their lanes hold, and those of the latter that wait
+-- behind a dead letter. holds has the queues and lanes to pass, each with the reason.
 create or replace function rdq._pressure(run rdq.run, out backlog bigint, out held bigint, out behind_dead bigint, out holds jsonb)
 language plpgsql
 set enable_seqscan = off
@@ -28058,10 +27170,7 @@ begin
 end
 $$;
 
-comment on function rdq._pressure(rdq.run) is
-'Counts the due tasks of a redrive: those that wait for a worker, those that their lanes hold, and those of the latter that wait
-behind a dead letter. holds has the queues and lanes to pass, each with the reason.';
-
+-- Adjusts the limit of a run's backlog to what _pressure() has found.
 create or replace function rdq._under_pressure(run rdq.run, backlog bigint, holds jsonb) returns rdq.run
 language plpgsql immutable
 as $$
@@ -28077,8 +27186,8 @@ begin
 end
 $$;
 
-comment on function rdq._under_pressure(rdq.run, bigint, jsonb) is 'Adjusts the limit of a run''s backlog to what _pressure() has found.';
-
+-- Returns one row: why a run sends nothing to a lane now, which is queue_paused, workers, lanes or dead_head. Null lets it
+-- send, and changed lets it skip the tasks.
 create or replace function rdq._hold_of(run rdq.run, queue text, lane_id uuid, holds jsonb) returns setof text
 language sql stable
 -- Inlined.
@@ -28094,10 +27203,7 @@ as $$
   from (select h.stop from rdq._hold_reason(queue, lane_id) h (stop) offset 0) h
 $$;
 
-comment on function rdq._hold_of(rdq.run, text, uuid, jsonb) is
-'Returns one row: why a run sends nothing to a lane now, which is queue_paused, workers, lanes or dead_head. Null lets it send, and
-changed lets it skip the tasks.';
-
+-- Returns how many tasks a slow start or a pace may send to a lane that has a rate or max_running now; otherwise null.
 create or replace function rdq._room_in_lane(run rdq.run, queue text, lane_id uuid) returns bigint
 language plpgsql stable strict
 set enable_seqscan = off
@@ -28134,9 +27240,7 @@ begin
 end
 $$;
 
-comment on function rdq._room_in_lane(rdq.run, text, uuid) is
-'Returns how many tasks a slow start or a pace may send to a lane that has a rate or max_running now; otherwise null.';
-
+-- Returns the lanes and queues that batches were put off for, and that are still held; and one of the reasons.
 create or replace function rdq._closed(run rdq.run, holds jsonb, out closed uuid[], out hold text)
 language plpgsql stable
 set enable_seqscan = off
@@ -28153,9 +27257,8 @@ begin
 end
 $$;
 
-comment on function rdq._closed(rdq.run, jsonb) is
-'Returns the lanes and queues that batches were put off for, and that are still held; and one of the reasons.';
-
+-- Divides the next tasks of a run into those that can go (hold is null), those that have changed, and those of each held lane
+-- or queue.
 create or replace function rdq._sort_out(run rdq.run, state text, task_ids uuid[], holds jsonb)
 returns table (hold text, queue text, lane_id uuid, ids uuid[])
 language plpgsql stable
@@ -28209,9 +27312,8 @@ begin
 end
 $$;
 
-comment on function rdq._sort_out(rdq.run, text, uuid[], jsonb) is
-'Divides the next tasks of a run into those that can go (hold is null), those that have changed, and those of each held lane or queue.';
-
+-- Stores those of the next tasks of a run whose lane or queue is held, and returns the others. held has these lanes and queues, as
+-- _closed() returns them, and hold one of the reasons.
 create or replace function rdq._put_off(
   run rdq.run, state text, place bigint, task_ids uuid[], holds jsonb, out ready uuid[], out changed uuid[], out held uuid[], out hold text
 )
@@ -28251,21 +27353,17 @@ begin
 end
 $$;
 
-comment on function rdq._put_off(rdq.run, text, bigint, uuid[], jsonb) is
-'Stores those of the next tasks of a run whose lane or queue is held, and returns the others. held has these lanes and queues, as
-_closed() returns them, and hold one of the reasons.';
-
 -- Parked letters follow their redriven head, whenever they were parked.
 --
 -- They join the run that has sent the letter before them, so its pace, window, cancel and revert apply to them. Its edit and its
 -- target do not. A claim parks only while it has locked the head, so whoever has sent the head sees all that was parked behind it.
 
+-- False if a run changes letters by their ids: its caller may change the next ones too.
 create or replace function rdq._takes_parked(run rdq.run) returns boolean
 language sql immutable
 return not (run.is_listed and num_nonnulls(run.edit, run.to_queue, run.to_handler) > 0);
 
-comment on function rdq._takes_parked(rdq.run) is 'False if a run changes letters by their ids: its caller may change the next ones too.';
-
+-- Adds to a run the letters that are parked behind tasks that it has just sent, up to the first that died for another reason.
 create or replace function rdq._with_parked(run rdq.run, sent uuid[]) returns rdq.run
 language plpgsql
 set enable_seqscan = off
@@ -28320,9 +27418,7 @@ begin
 end
 $$;
 
-comment on function rdq._with_parked(rdq.run, uuid[]) is
-'Adds to a run the letters that are parked behind tasks that it has just sent, up to the first that died for another reason.';
-
+-- Starts a run for what is parked behind a task that was redriven without one.
 create or replace function rdq._start_parked(head rdq.task, reason text) returns void
 language plpgsql
 as $$
@@ -28338,13 +27434,12 @@ begin
 end
 $$;
 
-comment on function rdq._start_parked(rdq.task, text) is 'Starts a run for what is parked behind a task that was redriven without one.';
-
 -- Judge: decides whether a redrive halts.
 --
 -- A death may take hours of retries, so a redrive is also judged by its tasks that are failing. Only its current round counts. A
 -- halt moves no task: whatever a stopped redrive has sent goes on with its retries. Those of a broker's letters do wait: brokers/halt.sql.
 
+-- Returns why a redrive must halt, as a code, or null. Every halt is decided here.
 create or replace function rdq._judge(run rdq.run, has_target boolean, is_in_doubt boolean, failing bigint, at_broker bigint) returns text
 language plpgsql immutable
 as $$
@@ -28368,8 +27463,8 @@ begin
 end
 $$;
 
-comment on function rdq._judge(rdq.run, boolean, boolean, bigint, bigint) is 'Returns why a redrive must halt, as a code, or null. Every halt is decided here.';
-
+-- Tells whether a window would halt if all its undecided tasks failed. So long its run is not DONE, because only a halted one tells
+-- people, and can be resumed.
 create or replace function rdq._may_halt_yet(run rdq.run) returns boolean
 language sql immutable
 return case
@@ -28377,10 +27472,7 @@ return case
   else run.window_growth is not null and rdq._judge(run, true, false, rdq._undecided(run), 0) is not null
 end;
 
-comment on function rdq._may_halt_yet(rdq.run) is
-'Tells whether a window would halt if all its undecided tasks failed. So long its run is not DONE, because only a halted one tells
-people, and can be resumed.';
-
+-- Gathers the evidence for _judge(), and halts the run if that says so.
 create or replace function rdq._halted_if_failing(run rdq.run) returns rdq.run
 language plpgsql
 as $$
@@ -28422,8 +27514,7 @@ begin
 end
 $$;
 
-comment on function rdq._halted_if_failing(rdq.run) is 'Gathers the evidence for _judge(), and halts the run if that says so.';
-
+-- Returns the undecided tasks of a redrive that have failed in its current round.
 create or replace function rdq._failing_in_round(run rdq.run) returns uuid[]
 language plpgsql
 set enable_seqscan = off
@@ -28461,8 +27552,7 @@ begin
 end
 $$;
 
-comment on function rdq._failing_in_round(rdq.run) is 'Returns the undecided tasks of a redrive that have failed in its current round.';
-
+-- Makes a sentence of the code with which a redrive has halted.
 create or replace function rdq._halt_in_words(run rdq.run, doubt text, failing uuid[], at_broker bigint) returns text
 language plpgsql stable
 as $$
@@ -28488,8 +27578,6 @@ begin
 end
 $$;
 
-comment on function rdq._halt_in_words(rdq.run, text, uuid[], bigint) is 'Makes a sentence of the code with which a redrive has halted.';
-
 -- Step: counts the outcomes of a run, asks the judge, and applies the verb to as many of the next tasks as the window has room for.
 --
 -- A step is bounded by tasks and by bytes, and waits for no lock, so that it fits into a tick. What is locked, or would go to a
@@ -28510,6 +27598,7 @@ comment on function rdq.advance_run(uuid, integer) is
 'Does a step of one run, as `rdq.tick` would. Returns how many tasks it handled. It does nothing if another session is
 doing a step. Call it, each time in a new transaction, where no worker ticks. Errors: RD002, RD003.';
 
+-- Does a step of a run. Returns nulls if it is locked, or has nothing left to do or count.
 create or replace function rdq._advance(run_id uuid, max_tasks integer, out run rdq.run, out handled bigint)
 language plpgsql
 as $$
@@ -28528,8 +27617,7 @@ begin
 end
 $$;
 
-comment on function rdq._advance(uuid, integer) is 'Does a step of a run. Returns nulls if it is locked, or has nothing left to do or count.';
-
+-- Does one step of a run, whose row the caller has locked, and stores it.
 create or replace function rdq._step(run rdq.run, max_tasks integer) returns rdq.run
 language plpgsql
 as $$
@@ -28574,8 +27662,8 @@ begin
 end
 $$;
 
-comment on function rdq._step(rdq.run, integer) is 'Does one step of a run, whose row the caller has locked, and stores it.';
-
+-- Applies the verb of a run to its next tasks, and says in state_code what it then waits for. held and holds are those of
+-- _pressure().
 create or replace function rdq._work(run rdq.run, max_tasks integer, held bigint, holds jsonb) returns rdq.run
 language plpgsql
 as $$
@@ -28654,9 +27742,7 @@ begin
 end
 $$;
 
-comment on function rdq._work(rdq.run, integer, bigint, jsonb) is
-'Applies the verb of a run to its next tasks, and says in state_code what it then waits for. held and holds are those of _pressure().';
-
+-- Stores and counts the fate of some tasks of a run. One that is sent again has had its fate.
 create or replace function rdq._with_fate(run rdq.run, state text, fate text, task_ids uuid[]) returns rdq.run
 language plpgsql
 as $$
@@ -28682,8 +27768,8 @@ begin
 end
 $$;
 
-comment on function rdq._with_fate(rdq.run, text, text, uuid[]) is 'Stores and counts the fate of some tasks of a run. One that is sent again has had its fate.';
-
+-- Adds the outcomes in rdq.redriven to the counts of their redrive, and deletes those rows. So the tasks that a redrive has sent
+-- are always those that succeeded, died again or were cancelled, and those that are undecided.
 create or replace function rdq._count_outcomes(run rdq.run) returns rdq.run
 language plpgsql
 set enable_seqscan = off
@@ -28721,10 +27807,7 @@ begin
 end
 $$;
 
-comment on function rdq._count_outcomes(rdq.run) is
-'Adds the outcomes in rdq.redriven to the counts of their redrive, and deletes those rows. So the tasks that a redrive has sent
-are always those that succeeded, died again or were cancelled, and those that are undecided.';
-
+-- Stores what a run has become. It is settled when it has finished, and all that it sent has ended.
 create or replace function rdq._saved(run rdq.run) returns rdq.run
 language plpgsql
 as $$
@@ -28747,8 +27830,6 @@ begin
   return run;
 end
 $$;
-
-comment on function rdq._saved(rdq.run) is 'Stores what a run has become. It is settled when it has finished, and all that it sent has ended.';
 
 -- Run: a verb applied to a selection, in steps. The start does the first step, and ticks do the others.
 --
@@ -28825,6 +27906,7 @@ They stay if it edits or moves `task_ids`.
 Errors: RD001, RD002, RD003, RD004 (the precondition fails, or a task would run out of order), RD006, RD007, RD010, RD011
 (`request_id` was used with another verb, selection, patch or target).';
 
+-- Stores a requested run with the ids of its tasks, and does its first step, of up to max_tasks.
 create or replace function rdq._start(run rdq.run, options jsonb, task_ids uuid[], edits jsonb[], max_tasks integer) returns rdq.run
 language plpgsql
 as $$
@@ -28868,9 +27950,7 @@ begin
 end
 $$;
 
-comment on function rdq._start(rdq.run, jsonb, uuid[], jsonb[], integer) is
-'Stores a requested run with the ids of its tasks, and does its first step, of up to max_tasks.';
-
+-- Stores a new run. Returns false if its request is known; waits if another transaction is storing the same.
 create or replace function rdq._store_run(run rdq.run) returns boolean
 language plpgsql
 set lock_timeout = '5s'
@@ -28889,9 +27969,7 @@ begin
 end
 $$;
 
-comment on function rdq._store_run(rdq.run) is
-'Stores a new run. Returns false if its request is known; waits if another transaction is storing the same.';
-
+-- Returns the run that the same request has started before. Refuses (RD011) if that one does something else.
 create or replace function rdq._started_before(run rdq.run, task_ids uuid[]) returns rdq.run
 language plpgsql
 as $$
@@ -28920,9 +27998,6 @@ begin
   return known;
 end
 $$;
-
-comment on function rdq._started_before(rdq.run, uuid[]) is
-'Returns the run that the same request has started before. Refuses (RD011) if that one does something else.';
 
 -- Control: an operator pauses, resumes or cancels a run, or changes its pace. Each call waits up to five seconds for a step.
 
@@ -29001,6 +28076,7 @@ comment on function rdq.alter_run(uuid, double precision, text) is
 'Changes the pace of an unfinished redrive to `per_second` tasks a second; null means no ceiling. Tasks that it has sent keep their
 times: its first ten, and those of the next ten seconds. Errors: RD002, RD003, RD004, RD010.';
 
+-- Returns what an operator can do to a run of this verb, and in which of its states.
 create or replace function rdq._controls(verb text) returns table (control text, from_states text[])
 language sql immutable
 as $$
@@ -29013,8 +28089,8 @@ as $$
   where c.is_for_all or verb collate "C" = 'redrive'
 $$;
 
-comment on function rdq._controls(text) is 'Returns what an operator can do to a run of this verb, and in which of its states.';
-
+-- Locks a run for an operator. Refuses (RD003, RD004, RD010) one that is hidden, that the control does not apply to, or that
+-- stays locked.
 create or replace function rdq._lock_run(run_id uuid, control text) returns rdq.run
 language plpgsql
 set lock_timeout = '5s'
@@ -29043,9 +28119,7 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._lock_run(uuid, text) is
-'Locks a run for an operator. Refuses (RD003, RD004, RD010) one that is hidden, that the control does not apply to, or that stays locked.';
-
+-- Pauses, resumes or cancels a run that the caller has locked.
 create or replace function rdq._steer(was rdq.run, control text, reason text) returns rdq.run
 language plpgsql
 set lock_timeout = '5s'
@@ -29079,8 +28153,6 @@ exception when lock_not_available then
   perform rdq._refuse_busy(format('%s %s', was.verb, was.run_id));
 end
 $$;
-
-comment on function rdq._steer(rdq.run, text, text) is 'Pauses, resumes or cancels a run that the caller has locked.';
 
 -- Revert: takes a redrive back, as far as its tasks have not succeeded.
 --
@@ -29178,6 +28250,7 @@ has `changed` since. So only the last edit of a task can be undone, and only whi
 
 Errors: RD003, RD004 (the run is no redrive), RD010.';
 
+-- Reverts some tasks of a redrive, and counts them by their fate.
 create or replace function rdq._take_back(run rdq.run, task_ids uuid[], patterns text[], reason text)
 returns table (fate text, queue text, tasks bigint)
 language plpgsql
@@ -29240,8 +28313,7 @@ begin
 end
 $$;
 
-comment on function rdq._take_back(rdq.run, uuid[], text[], text) is 'Reverts some tasks of a redrive, and counts them by their fate.';
-
+-- Makes tasks the dead letters that they were, in their old queue and lane. The caller has taken their tickets.
 create or replace function rdq._put_back_letters(run rdq.run, sent rdq.redriven[]) returns void
 language plpgsql
 -- Runs with the settings of revert_run().
@@ -29283,9 +28355,7 @@ begin
 end
 $$;
 
-comment on function rdq._put_back_letters(rdq.run, rdq.redriven[]) is
-'Makes tasks the dead letters that they were, in their old queue and lane. The caller has taken their tickets.';
-
+-- Gives a task its payload of before a run. Returns its fate, or null if that was done already.
 create or replace function rdq._undo_edit(run rdq.run, task_id uuid, reason text) returns text
 language plpgsql
 -- Runs with the settings of revert_run().
@@ -29303,8 +28373,7 @@ begin
 end
 $$;
 
-comment on function rdq._undo_edit(rdq.run, uuid, text) is 'Gives a task its payload of before a run. Returns its fate, or null if that was done already.';
-
+-- Returns the row of the audit that gave a task its payload, if it was edited.
 create or replace function rdq._last_edit(task_id uuid) returns setof rdq.audit
 language sql stable
 -- Inlined.
@@ -29312,8 +28381,8 @@ as $$
   select a.* from rdq.audit a where a.task_id = _last_edit.task_id and a.before ? 'payload' order by a.at desc, a.id desc limit 1
 $$;
 
-comment on function rdq._last_edit(uuid) is 'Returns the row of the audit that gave a task its payload, if it was edited.';
-
+-- Leaves out the dead letters whose edit was undone after a time, or may be now. A run of that time has chosen them by a
+-- payload that they no longer have.
 create or replace function rdq._unreverted(task_ids uuid[], since timestamptz) returns uuid[]
 language plpgsql
 -- Runs with the settings of _act().
@@ -29331,10 +28400,7 @@ begin
 end
 $$;
 
-comment on function rdq._unreverted(uuid[], timestamptz) is
-'Leaves out the dead letters whose edit was undone after a time, or may be now. A run of that time has chosen them by a payload that they
-no longer have.';
-
+-- Tells whether an edit of a task was undone after a time.
 create or replace function rdq._was_reverted(task_id uuid, since timestamptz) returns boolean
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -29343,8 +28409,6 @@ begin
   return exists (select from rdq.audit a where a.task_id = _was_reverted.task_id and (a.at > since and a.action = 'revert') is true);
 end
 $$;
-
-comment on function rdq._was_reverted(uuid, timestamptz) is 'Tells whether an edit of a task was undone after a time.';
 
 -- Setback: what has gone wrong with the tasks of a redrive, in words, as soon as an attempt has failed.
 --
@@ -29355,6 +28419,7 @@ comment on function rdq._was_reverted(uuid, timestamptz) is 'Tells whether an ed
 -- are computed now, because a stored fingerprint may be of an older rule. If only one of them has a stack, as after a
 -- hand-over, the error type and the masked message decide.
 
+-- Returns the columns of run_status() about the tasks that are failing or have died again.
 create or replace function rdq._setback(run rdq.run, out summary text, out retrying bigint, out next_attempt_at timestamptz, out failures jsonb)
 language plpgsql stable
 as $$
@@ -29377,8 +28442,8 @@ begin
 end
 $$;
 
-comment on function rdq._setback(rdq.run) is 'Returns the columns of run_status() about the tasks that are failing or have died again.';
-
+-- Returns those among max_tasks undecided tasks of a redrive that have failed or lost their lease since it sent them.
+-- due_at is null while a task runs.
 create or replace function rdq._failing_again(redrive_id uuid, max_tasks integer)
 returns table (task_id uuid, queue text, failed_at timestamptz, due_at timestamptz)
 language plpgsql stable
@@ -29403,10 +28468,7 @@ begin
 end
 $$;
 
-comment on function rdq._failing_again(uuid, integer) is
-'Returns those among max_tasks undecided tasks of a redrive that have failed or lost their lease since it sent them.
-due_at is null while a task runs.';
-
+-- Returns the column failures of run_status(), for these retrying tasks and the latest max_dead dead letters of a redrive.
 create or replace function rdq._failures_again(redrive_id uuid, retrying uuid[], max_dead bigint, patterns text[]) returns jsonb
 language plpgsql stable
 set enable_seqscan = off
@@ -29478,9 +28540,7 @@ begin
 end
 $$;
 
-comment on function rdq._failures_again(uuid, uuid[], bigint, text[]) is
-'Returns the column failures of run_status(), for these retrying tasks and the latest max_dead dead letters of a redrive.';
-
+-- Returns the end of a sentence about total tasks, such as ": KeyError, the same cause", or null if there are no failures.
 create or replace function rdq._failures_in_words(failures jsonb, total bigint, names_types boolean) returns text
 language sql stable
 as $$
@@ -29507,9 +28567,6 @@ as $$
     group by t.same_cause
   ) s
 $$;
-
-comment on function rdq._failures_in_words(jsonb, bigint, boolean) is
-'Returns the end of a sentence about total tasks, such as ": KeyError, the same cause", or null if there are no failures.';
 
 create or replace function rdq.cause_name(filter jsonb) returns text
 language plpgsql stable security definer
@@ -29672,6 +28729,7 @@ comment on function rdq.run_status(uuid) is
 
 Errors: RD003.';
 
+-- Makes a sentence of the code that a run waits with.
 create or replace function rdq._wait_in_words(code text) returns text
 language sql immutable
 return case code
@@ -29686,8 +28744,8 @@ return case code
   when 'no_tick' then 'no worker has continued it for a minute: start one, or call rdq.tick'
 end;
 
-comment on function rdq._wait_in_words(text) is 'Makes a sentence of the code that a run waits with.';
-
+-- Counts the tasks of a redrive that their lane or queue holds back, by cause: among 200 that it has sent, or else among the
+-- next 200.
 create or replace function rdq._held_up_by(redrive_id uuid) returns jsonb
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -29716,9 +28774,7 @@ begin
 end
 $$;
 
-comment on function rdq._held_up_by(uuid) is
-'Counts the tasks of a redrive that their lane or queue holds back, by cause: among 200 that it has sent, or else among the next 200.';
-
+-- Returns the patch of a run as the caller may see it, or null.
 create or replace function rdq._shown_patch(run rdq.run) returns text
 language plpgsql stable
 as $$
@@ -29737,8 +28793,7 @@ begin
 end
 $$;
 
-comment on function rdq._shown_patch(rdq.run) is 'Returns the patch of a run as the caller may see it, or null.';
-
+-- Returns the columns of run_status() about what is left of a redrive, and about brokers.
 create or replace function rdq._outlook(run rdq.run)
 returns table (still_dead bigint, presumed text, sent_to text[], window_ends_at timestamptz, intake_missing boolean, unheard text[])
 language plpgsql stable rows 1
@@ -29777,8 +28832,6 @@ begin
   return next;
 end
 $$;
-
-comment on function rdq._outlook(rdq.run) is 'Returns the columns of run_status() about what is left of a redrive, and about brokers.';
 
 create or replace function rdq.run_tasks(run_id uuid, max_rows integer default 100, after text default null, only_state text default null)
 returns table (task_id uuid, queue text, fate text, state text, page text)
@@ -29875,6 +28928,7 @@ comment on function rdq.pause_lane_as_seen(text, text, text, timestamptz, timest
 'Does what `rdq.pause_lane` does.
 Refuses (RD004) to replace a pause that began after `seen_at`, the time at which you looked.';
 
+-- Locks a lane. Refuses (RD004) if it was paused after seen_at.
 create or replace function rdq._check_lane_seen(queue text, lane text, seen_at timestamptz) returns void
 language plpgsql
 as $$
@@ -29891,8 +28945,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_lane_seen(text, text, timestamptz) is 'Locks a lane. Refuses (RD004) if it was paused after seen_at.';
-
+-- Refuses (RD004) an action because of this pause or halt.
 create or replace function rdq._refuse_newer_stop(stop rdq.audit) returns void
 language plpgsql
 as $$
@@ -29906,8 +28959,6 @@ begin
 end
 $$;
 
-comment on function rdq._refuse_newer_stop(rdq.audit) is 'Refuses (RD004) an action because of this pause or halt.';
-
 -- Delay: when a task may go again. These functions depend only on their arguments, so pgTAP tests them with tables of cases.
 --
 -- A delay begins at "every", and doubles with each extra attempt that fails. Who is suspected of that failure decides the rest:
@@ -29918,26 +28969,24 @@ comment on function rdq._refuse_newer_stop(rdq.audit) is 'Refuses (RD004) an act
 --
 -- In rdq.recovery_task, backoff is the delay in multiples of "every", and news_left counts the early tries that remain.
 
+-- Returns the multiple of "every" at which a delay stops in an outage: by default an hour.
 create or replace function rdq._hourly_backoff() returns integer
 language sql immutable
 return 12;
 
-comment on function rdq._hourly_backoff() is 'Returns the multiple of "every" at which a delay stops in an outage: by default an hour.';
-
+-- Returns how many extra attempts a suspected task gets. By default, delays that double take ten to span three days.
 create or replace function rdq._most_tries() returns integer
 language sql immutable
 return 12;
 
-comment on function rdq._most_tries() is
-'Returns how many extra attempts a suspected task gets. By default, delays that double take ten to span three days.';
-
+-- Returns how often a deploy, or the success of another task, may cut a delay short in vain. Each time may repeat a side effect.
 create or replace function rdq._most_early_tries() returns integer
 language sql immutable
 return 3;
 
-comment on function rdq._most_early_tries() is
-'Returns how often a deploy, or the success of another task, may cut a delay short in vain. Each time may repeat a side effect.';
-
+-- Decides who is suspected of an extra attempt that has failed. blames says that the error is an outage's or a refusal.
+-- had_worked says that another task had succeeded at the destination between this one's death and its previous attempt, and
+-- has_worked that one has since. is_alone says that no other task has failed there since the last success.
 create or replace function rdq._suspect(
   failure rdq.attempt, blames boolean, is_strict boolean, had_worked boolean, has_worked boolean, is_alone boolean
 ) returns text
@@ -29951,11 +29000,8 @@ return case
   else 'destination'
 end;
 
-comment on function rdq._suspect(rdq.attempt, boolean, boolean, boolean, boolean, boolean) is
-'Decides who is suspected of an extra attempt that has failed. blames says that the error is an outage''s or a refusal. had_worked says
-that another task had succeeded at the destination between this one''s death and its previous attempt, and has_worked that one has
-since. is_alone says that no other task has failed there since the last success.';
-
+-- Decides the delay and the remaining tries of a task whose extra attempt has failed. is_first_success says that another task
+-- has just succeeded at the destination, for the first time since this one died.
 create or replace function rdq._after_extra_attempt(
   task rdq.recovery_task, failure rdq.attempt, every interval, is_strict boolean, is_first_success boolean, suspect text
 ) returns rdq.recovery_task
@@ -30004,10 +29050,7 @@ begin
 end
 $$;
 
-comment on function rdq._after_extra_attempt(rdq.recovery_task, rdq.attempt, interval, boolean, boolean, text) is
-'Decides the delay and the remaining tries of a task whose extra attempt has failed. is_first_success says that another task has just
-succeeded at the destination, for the first time since this one died.';
-
+-- Decides the delay of a task that has failed an attempt of its own budget.
 create or replace function rdq._after_own_attempt(
   task rdq.recovery_task, failed_at timestamptz, every interval, blames boolean, is_dead boolean
 ) returns rdq.recovery_task
@@ -30033,16 +29076,13 @@ begin
 end
 $$;
 
-comment on function rdq._after_own_attempt(rdq.recovery_task, timestamptz, interval, boolean, boolean) is
-'Decides the delay of a task that has failed an attempt of its own budget.';
-
+-- Returns how long before the end of its span a task has its last try.
 create or replace function rdq._last_try_margin(span interval, every interval) returns interval
 language sql immutable
 -- Time for two probes, and for a worker that is busy; but a short span keeps three quarters for the other tries.
 return least(greatest(2 * every, '10 minutes'), span / 4);
 
-comment on function rdq._last_try_margin(interval, interval) is 'Returns how long before the end of its span a task has its last try.';
-
+-- Makes sure that the tries of a task last, and that the last comes shortly before recovery gives it up.
 create or replace function rdq._with_last_try(task rdq.recovery_task, ends_at timestamptz, every interval) returns rdq.recovery_task
 language plpgsql stable
 as $$
@@ -30067,9 +29107,6 @@ begin
 end
 $$;
 
-comment on function rdq._with_last_try(rdq.recovery_task, timestamptz, interval) is
-'Makes sure that the tries of a task last, and that the last comes shortly before recovery gives it up.';
-
 -- Doubtful refusals: a 404 or a redirect that is the first answer to its task. Most are the task's own: its order is gone, or its
 -- receiver redirects after it has acted. So such a letter waits in rdq.recovery_task without a due time, and counts only if the
 -- calls around it show an outage:
@@ -30083,12 +29120,12 @@ comment on function rdq._with_last_try(rdq.recovery_task, timestamptz, interval)
 -- It is judged whenever a task fails at its destination, and once more after "every". For that, rdq.probe_stream has a row with the
 -- id of the destination and no incident.
 
+-- Tells whether a refusal needs the evidence of other calls. One of unknown status does.
 create or replace function rdq._is_doubtful(refusal rdq.attempt) returns boolean
 language sql stable
 return (rdq._status_of(refusal) in ('400', '401', '403', '405')) is not true and not rdq._failed_otherwise_first(refusal);
 
-comment on function rdq._is_doubtful(rdq.attempt) is 'Tells whether a refusal needs the evidence of other calls. One of unknown status does.';
-
+-- Returns the letters of a destination that do not count yet.
 create or replace function rdq._doubtful_at(destination uuid) returns setof rdq.recovery_task
 language sql stable
 -- Inlined. Reads recovery_task_by_turn.
@@ -30098,8 +29135,7 @@ as $$
   cross join lateral (select m.* from rdq.recovery_task m where m.incident_id = i.incident_id and m.due_at is null offset 0) m
 $$;
 
-comment on function rdq._doubtful_at(uuid) is 'Returns the letters of a destination that do not count yet.';
-
+-- Lets the doubtful letters of a destination count, forgets them, or leaves them until more is known.
 create or replace function rdq._judge_doubtful(destination uuid, every interval) returns void
 language plpgsql
 set enable_seqscan = off
@@ -30163,9 +29199,7 @@ begin
 end
 $$;
 
-comment on function rdq._judge_doubtful(uuid, interval) is
-'Lets the doubtful letters of a destination count, forgets them, or leaves them until more is known.';
-
+-- Decides whether a doubtful refusal counts. failures are those of its destination with no success between, itself included.
 create or replace function rdq._shows_outage(
   incident rdq.incident_record, refused_at timestamptz, is_redirect boolean, every interval, kept_since timestamptz, failures bigint
 ) returns boolean
@@ -30186,9 +29220,7 @@ begin
 end
 $$;
 
-comment on function rdq._shows_outage(rdq.incident_record, timestamptz, boolean, interval, timestamptz, bigint) is
-'Decides whether a doubtful refusal counts. failures are those of its destination with no success between, itself included.';
-
+-- Tells whether nothing has succeeded in a lane between two times. Without a lane, it looks for the handler in all lanes.
 create or replace function rdq._is_silent(queue text, lane_id uuid, handler text, since timestamptz, until timestamptz) returns boolean
 language plpgsql stable
 set enable_seqscan = off
@@ -30217,9 +29249,7 @@ begin
 end
 $$;
 
-comment on function rdq._is_silent(text, uuid, text, timestamptz, timestamptz) is
-'Tells whether nothing has succeeded in a lane between two times. Without a lane, it looks for the handler in all lanes.';
-
+-- Returns the last success at a destination before a refusal. It looks back to `since`, and beyond that asks the incident.
 create or replace function rdq._success_before(incident rdq.incident_record, since timestamptz, refused_at timestamptz)
 returns timestamptz
 language sql stable
@@ -30235,9 +29265,8 @@ as $$
   ) s
 $$;
 
-comment on function rdq._success_before(rdq.incident_record, timestamptz, timestamptz) is
-'Returns the last success at a destination before a refusal. It looks back to `since`, and beyond that asks the incident.';
-
+-- Counts the failures at the destination of an incident, between the success at worked_at and the first after failed_at; by
+-- default, since the last success. A task counts once for each cause that it has failed of.
 create or replace function rdq._failures_in_a_row(incident_id uuid, worked_at timestamptz default null, failed_at timestamptz default 'infinity')
 returns bigint
 language plpgsql stable
@@ -30253,10 +29282,7 @@ begin
 end
 $$;
 
-comment on function rdq._failures_in_a_row(uuid, timestamptz, timestamptz) is
-'Counts the failures at the destination of an incident, between the success at worked_at and the first after failed_at; by default, since
-the last success. A task counts once for each cause that it has failed of.';
-
+-- Tells whether a redirect may be an outage. Where no call has ever ended otherwise, it may be how the receiver says yes.
 create or replace function rdq._may_be_maintenance(incident rdq.incident_record) returns boolean
 language plpgsql stable
 -- Runs with the settings of _judge_doubtful().
@@ -30274,12 +29300,10 @@ begin
 end
 $$;
 
-comment on function rdq._may_be_maintenance(rdq.incident_record) is
-'Tells whether a redirect may be an outage. Where no call has ever ended otherwise, it may be how the receiver says yes.';
-
 -- Follow: which tasks recovery has; delay.sql says when each may go. A row of rdq.recovery_task says only that a task is worth a look: whoever
 -- redrives, cancels or purges it leaves the row, and recovery drops that when it gets there.
 
+-- Follows the tasks of some facts that recovery may send.
 create or replace function rdq._follow_tasks(queue text, facts rdq._fact[], every interval, within interval) returns void
 language plpgsql
 -- Runs with the settings of _read_outcomes().
@@ -30342,8 +29366,8 @@ begin
 end
 $$;
 
-comment on function rdq._follow_tasks(text, rdq._fact[], interval, interval) is 'Follows the tasks of some facts that recovery may send.';
-
+-- Returns the row of a task after a failure: looks up what delay.sql must know, and lets that decide. known is its row so far,
+-- or null. since is when it died or last failed an attempt of its own, and ends_at when recovery gives it up.
 create or replace function rdq._followed(
   known rdq.recovery_task, incident_id uuid, failure rdq.attempt, dead_reason text, since timestamptz, ends_at timestamptz,
   lane_id uuid, handler text, is_adopted boolean, settings rdq.queue, every interval
@@ -30393,12 +29417,8 @@ begin
 end
 $$;
 
-comment on function rdq._followed(
-  rdq.recovery_task, uuid, rdq.attempt, text, timestamptz, timestamptz, uuid, text, boolean, rdq.queue, interval
-) is
-'Returns the row of a task after a failure: looks up what delay.sql must know, and lets that decide. known is its row so far, or null.
-since is when it died or last failed an attempt of its own, and ends_at when recovery gives it up.';
-
+-- Tells whether no other task has failed at the destination of an incident since the last success. In a strict lane no other
+-- can, so there another error of the same task counts.
 create or replace function rdq._fails_alone(incident_id uuid, task_id uuid, is_strict boolean) returns boolean
 language plpgsql stable
 -- Runs with the settings of _follow_tasks().
@@ -30415,10 +29435,7 @@ begin
 end
 $$;
 
-comment on function rdq._fails_alone(uuid, uuid, boolean) is
-'Tells whether no other task has failed at the destination of an incident since the last success. In a strict lane no other can, so
-there another error of the same task counts.';
-
+-- Returns the delay and the tries of a task that recovery begins to follow.
 create or replace function rdq._first_delay(failure rdq.attempt, dead_reason text, since timestamptz, blames boolean, counts_tries boolean)
 returns rdq.recovery_task
 language plpgsql stable
@@ -30455,9 +29472,7 @@ begin
 end
 $$;
 
-comment on function rdq._first_delay(rdq.attempt, text, timestamptz, boolean, boolean) is
-'Returns the delay and the tries of a task that recovery begins to follow.';
-
+-- Stops following tasks, and counts what has become of them.
 create or replace function rdq._unfollow(task_ids uuid[], have_succeeded boolean default false) returns void
 language plpgsql
 -- Runs with the settings of its callers.
@@ -30491,11 +29506,10 @@ begin
 end
 $$;
 
-comment on function rdq._unfollow(uuid[], boolean) is 'Stops following tasks, and counts what has become of them.';
-
 -- Streams: the incidents that take turns with their probes. An outage has one stream, whatever its fingerprints. Beyond 25 lanes,
 -- a cause has one for all of them.
 
+-- Tells an incident and its stream of a task that may go at a time.
 create or replace function rdq._begin_recovery(incident_id uuid, every interval, due_at timestamptz, not_before timestamptz) returns void
 language plpgsql
 -- Runs with the settings of _follow_tasks().
@@ -30522,9 +29536,7 @@ begin
 end
 $$;
 
-comment on function rdq._begin_recovery(uuid, interval, timestamptz, timestamptz) is
-'Tells an incident and its stream of a task that may go at a time.';
-
+-- Returns the stream to which an incident belongs now.
 create or replace function rdq._stream_of(incident rdq.incident_record) returns uuid
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -30545,15 +29557,13 @@ begin
 end
 $$;
 
-comment on function rdq._stream_of(rdq.incident_record) is 'Returns the stream to which an incident belongs now.';
-
+-- Returns the shortest pause of a stream after so many failed probes.
 create or replace function rdq._rest(every interval, rests integer) returns interval
 language sql volatile
 -- Equal pauses could meet a partner that flaps in the same phase each time. These last "every" on average, and at most 5 % more.
 return case when rests < 4 then every / 2 ^ (4 - rests) else every * (1.05 - 0.2 * random() ^ 3) end;
 
-comment on function rdq._rest(interval, integer) is 'Returns the shortest pause of a stream after so many failed probes.';
-
+-- Puts an incident at the end of its stream's line. With a count of failed probes, the stream pauses.
 create or replace function rdq._await_turn(incident rdq.incident_record, pause interval default '0', failures bigint default null)
 returns void
 language plpgsql
@@ -30577,9 +29587,7 @@ begin
 end
 $$;
 
-comment on function rdq._await_turn(rdq.incident_record, interval, bigint) is
-'Puts an incident at the end of its stream''s line. With a count of failed probes, the stream pauses.';
-
+-- Returns the resting incident of a stream that probes next, if it has any.
 create or replace function rdq._next_in_turn(stream rdq.probe_stream) returns rdq.incident_record
 language plpgsql stable
 set enable_seqscan = off
@@ -30604,8 +29612,7 @@ begin
 end
 $$;
 
-comment on function rdq._next_in_turn(rdq.probe_stream) is 'Returns the resting incident of a stream that probes next, if it has any.';
-
+-- Lets incidents probe now, whatever their pauses; but not twice within "every".
 create or replace function rdq._give_news(incident_ids uuid[], every interval) returns void
 language plpgsql
 -- Runs with the settings of its callers.
@@ -30616,8 +29623,7 @@ begin
 end
 $$;
 
-comment on function rdq._give_news(uuid[], interval) is 'Lets incidents probe now, whatever their pauses; but not twice within "every".';
-
+-- Ends the recovery of those of the incidents that rest, and have no task left.
 create or replace function rdq._end_recoveries(incident_ids uuid[]) returns void
 language plpgsql
 -- Runs with the settings of its callers.
@@ -30642,8 +29648,7 @@ begin
 end
 $$;
 
-comment on function rdq._end_recoveries(uuid[]) is 'Ends the recovery of those of the incidents that rest, and have no task left.';
-
+-- Audits the first probe of a recovery, or its end.
 create or replace function rdq._audit_incident(i rdq.incident_record, action text) returns void
 language plpgsql
 as $$
@@ -30662,13 +29667,12 @@ begin
 end
 $$;
 
-comment on function rdq._audit_incident(rdq.incident_record, text) is 'Audits the first probe of a recovery, or its end.';
-
 -- Probes: a stream sends one task, to learn whether its outage is over. If that fails, it pauses for the task's delay divided by the
 -- number of its tasks, and at least for "every"; the first four pauses are shorter.
 --
 -- No probe comes before a Retry-After has passed, in a lane or queue that is paused, or beside those of a circuit breaker.
 
+-- Sends the probes that are due in a queue; first for news.
 create or replace function rdq._send_probes(state rdq.recovery_queue, every interval, most integer) returns void
 language plpgsql
 set enable_seqscan = off
@@ -30727,8 +29731,7 @@ begin
 end
 $$;
 
-comment on function rdq._send_probes(rdq.recovery_queue, interval, integer) is 'Sends the probes that are due in a queue; first for news.';
-
+-- Sends the task of an incident that has been due longest, or lets it wait again. Drops those on the way that it will never send.
 create or replace function rdq._send_probe(
   incident rdq.incident_record, every interval, has_news boolean, out is_sent boolean, out examined integer
 )
@@ -30794,9 +29797,7 @@ begin
 end
 $$;
 
-comment on function rdq._send_probe(rdq.incident_record, interval, boolean) is
-'Sends the task of an incident that has been due longest, or lets it wait again. Drops those on the way that it will never send.';
-
+-- Tells whether a task that has failed of an outage at a destination is due for a probe.
 create or replace function rdq._awaits_probe(destination uuid) returns boolean
 language plpgsql
 -- Runs with the settings of _send_probes(). Reads recovery_task_by_turn.
@@ -30813,14 +29814,12 @@ begin
 end
 $$;
 
-comment on function rdq._awaits_probe(uuid) is 'Tells whether a task that has failed of an outage at a destination is due for a probe.';
-
+-- Tells whether a person has paused the lane or queue of an incident.
 create or replace function rdq._recovery_is_paused(incident rdq.incident_record) returns boolean
 language sql stable
 return (select h.hold in ('queue_paused', 'paused') from rdq._hold_reason(incident.queue, incident.destination) h (hold)) is true;
 
-comment on function rdq._recovery_is_paused(rdq.incident_record) is 'Tells whether a person has paused the lane or queue of an incident.';
-
+-- Reads the outcomes of the probes of a queue. Returns how many more may be out, because the last ones have succeeded.
 create or replace function rdq._read_probes(state rdq.recovery_queue, every interval) returns integer
 language plpgsql
 -- Runs with the settings of _step_recovery().
@@ -30881,15 +29880,13 @@ begin
 end
 $$;
 
-comment on function rdq._read_probes(rdq.recovery_queue, interval) is
-'Reads the outcomes of the probes of a queue. Returns how many more may be out, because the last ones have succeeded.';
-
 -- Deliver: what follows a probe that has succeeded.
 --
 -- One run takes the tasks of all lanes of a cause that are proven at that moment, up to 10,000: first those that were never tried,
 -- and of these the oldest. So letters that always fail cannot halt every run. A strict lane needs no run, because it starts one task
 -- at a time and stops at a failure. The tasks that were parked behind its head wait again, with the budgets that they had.
 
+-- Sends the tasks of the proven recoveries of a queue, and returns the effort of that, in tasks.
 create or replace function rdq._send_proven(queue text, most integer) returns integer
 language plpgsql
 -- Runs with the settings of _step_recovery().
@@ -30930,9 +29927,7 @@ begin
 end
 $$;
 
-comment on function rdq._send_proven(text, integer) is
-'Sends the tasks of the proven recoveries of a queue, and returns the effort of that, in tasks.';
-
+-- Stores a run with slow start for proven recoveries of one cause, and returns its size. The tick then does its first step.
 create or replace function rdq._start_delivery(recoveries rdq.incident_record[]) returns integer
 language plpgsql
 -- Runs with the settings of _send_proven().
@@ -30987,9 +29982,7 @@ begin
 end
 $$;
 
-comment on function rdq._start_delivery(rdq.incident_record[]) is
-'Stores a run with slow start for proven recoveries of one cause, and returns its size. The tick then does its first step.';
-
+-- Lets the recoveries of a queue rest whose runs have nothing left for them.
 create or replace function rdq._read_runs(queue text, every interval) returns void
 language plpgsql
 -- Runs with the settings of _step_recovery().
@@ -31020,8 +30013,8 @@ begin
 end
 $$;
 
-comment on function rdq._read_runs(text, interval) is 'Lets the recoveries of a queue rest whose runs have nothing left for them.';
-
+-- Lets up to `most` parked letters of a strict lane wait again, and returns how many. has_more says that the first letter of
+-- the lane was one that follows, now or later.
 create or replace function rdq._unpark_lane(recovery rdq.incident_record, most integer, out tasks integer, out has_more boolean)
 language plpgsql
 -- Runs with the settings of _send_proven().
@@ -31056,10 +30049,6 @@ begin
 end
 $$;
 
-comment on function rdq._unpark_lane(rdq.incident_record, integer) is
-'Lets up to `most` parked letters of a strict lane wait again, and returns how many. has_more says that the first letter of the lane
-was one that follows, now or later.';
-
 -- Recovery: an outage that ends by itself needs nobody. rdq asks once for all, and sends the rest when the answer is good.
 --
 -- In a queue with the setting "recover", an incident that has dead letters or failing tasks is in one of these states:
@@ -31073,6 +30062,7 @@ was one that follows, now or later.';
 -- actions/recover.sql says what is never sent, and doubtful.sql which 404s and redirects count. "News" is a reason to go early: a
 -- successful probe, a success where all had failed, or a new code version.
 
+-- Does a step of the recoveries of some queues, which handles about max_tasks tasks in all. Returns how soon there is more to do.
 create or replace function rdq._recover(max_tasks integer, queues text[]) returns interval
 language plpgsql
 set enable_seqscan = off
@@ -31109,9 +30099,7 @@ begin
 end
 $$;
 
-comment on function rdq._recover(integer, text[]) is
-'Does a step of the recoveries of some queues, which handles about max_tasks tasks in all. Returns how soon there is more to do.';
-
+-- Does a step of recovery in a queue that the caller has locked. If the setting was removed, it sends nothing, and forgets all.
 create or replace function rdq._step_recovery(state rdq.recovery_queue, most integer) returns interval
 language plpgsql
 -- Runs with the settings of _recover().
@@ -31189,9 +30177,6 @@ begin
   ) - moment) end;
 end
 $$;
-
-comment on function rdq._step_recovery(rdq.recovery_queue, integer) is
-'Does a step of recovery in a queue that the caller has locked. If the setting was removed, it sends nothing, and forgets all.';
 
 -- What people see of recovery, and how their word wins.
 
@@ -31357,6 +30342,7 @@ $$;
 comment on function rdq.resume_recovery(text, text, text) is
 'Lets a stopped recovery go on, with a probe at the next tick. Errors: RD001, RD002, RD003, RD004, RD007, RD010.';
 
+-- Says what keeps the recovery of a broker's letters, or returns null.
 create or replace function rdq._wait_at_broker(incident rdq.incident_record) returns text
 language plpgsql stable
 -- Runs with the settings of recoveries().
@@ -31383,8 +30369,7 @@ begin
 end
 $$;
 
-comment on function rdq._wait_at_broker(rdq.incident_record) is 'Says what keeps the recovery of a broker''s letters, or returns null.';
-
+-- Returns the fingerprints of a cause whose recovery the caller may steer. Refuses (RD001, RD002, RD003, RD004, RD007) any other.
 create or replace function rdq._recovered_cause(queue text, cause text) returns text[]
 language plpgsql stable
 as $$
@@ -31406,11 +30391,9 @@ begin
 end
 $$;
 
-comment on function rdq._recovered_cause(text, text) is
-'Returns the fingerprints of a cause whose recovery the caller may steer. Refuses (RD001, RD002, RD003, RD004, RD007) any other.';
-
 -- Deadlines: a waiting task whose deadline has passed dies, also if no worker would claim it.
 
+-- Buries waiting tasks whose deadline has passed, also in paused queues.
 create or replace function rdq._give_up(max_tasks integer, queues text[]) returns bigint
 language plpgsql
 set enable_seqscan = off
@@ -31449,11 +30432,9 @@ begin
 end
 $$;
 
-comment on function rdq._give_up(integer, text[]) is
-'Buries waiting tasks whose deadline has passed, also in paused queues.';
-
 -- Outcomes: a tick reads each of the engine's notes once, into the record of incidents, and then tells recovery and the chat.
 
+-- Brings the incidents of some queues up to date. Returns zero if notes are left.
 create or replace function rdq._read_outcomes(max_tasks integer, queues text[]) returns interval
 language plpgsql
 set enable_seqscan = off
@@ -31531,11 +30512,10 @@ begin
 end
 $$;
 
-comment on function rdq._read_outcomes(integer, text[]) is
-'Brings the incidents of some queues up to date. Returns zero if notes are left.';
-
 -- Retention: deletes ended tasks after keep_succeeded or keep_dead.
 
+-- Returns how long a queue keeps its successes. In a broker's source the default means two weeks, because a success is only
+-- presumed there, and rdq may have the last copy of the message.
 create or replace function rdq._keep_succeeded(settings rdq.queue) returns interval
 language plpgsql stable
 as $$
@@ -31547,10 +30527,7 @@ begin
 end
 $$;
 
-comment on function rdq._keep_succeeded(rdq.queue) is
-'Returns how long a queue keeps its successes. In a broker''s source the default means two weeks, because a success is only
-presumed there, and rdq may have the last copy of the message.';
-
+-- Locks and returns up to most batches that retention may delete.
 create or replace function rdq._past_retention(queues text[], each_most integer, most integer)
 returns table (queue text, task_ids uuid[], setting text)
 language plpgsql
@@ -31611,8 +30588,9 @@ begin
 end
 $$;
 
-comment on function rdq._past_retention(text[], integer, integer) is 'Locks and returns up to most batches that retention may delete.';
-
+-- Deletes ended tasks whose retention has passed, with a row of the audit for each batch of a queue. Succeeded tasks
+-- are deleted in batches, at most one hour late. Dead letters are deleted only if keep_dead is set, and not while an
+-- unfinished redrive of their queue may still send them.
 create or replace function rdq._retain_queue(queue text, max_tasks integer, inout bytes_left bigint, out total integer)
 language plpgsql
 as $$
@@ -31632,13 +30610,9 @@ begin
 end
 $$;
 
-comment on function rdq._retain_queue(text, integer, bigint) is
-'Deletes ended tasks whose retention has passed, with a row of the audit for each batch of a queue. Succeeded tasks
-are deleted in batches, at most one hour late. Dead letters are deleted only if keep_dead is set, and not while an
-unfinished redrive of their queue may still send them.';
-
 -- Runs: which ones a tick continues, and how soon again.
 
+-- Returns how soon a run may have more to do, after a step of so many tasks.
 create or replace function rdq._next_step_in(run rdq.run, handled bigint) returns interval
 language sql
 as $$
@@ -31649,8 +30623,8 @@ as $$
   end
 $$;
 
-comment on function rdq._next_step_in(rdq.run, bigint) is 'Returns how soon a run may have more to do, after a step of so many tasks.';
-
+-- Tells whether a run takes from a queue that matches patterns. queues are the patterns of the operator who
+-- started it.
 create or replace function rdq._serves_run(queues text[], filter jsonb, patterns text[]) returns boolean
 language sql stable
 -- A run stays locked until the transaction of whoever continues it has ended, and that may be left open. So only
@@ -31659,10 +30633,6 @@ return patterns is null or '%' = any (patterns) or case
   when filter ->> 'queue' is not null then rdq._permitted(filter ->> 'queue', patterns)
   else exists (select from rdq.queue q where rdq._permitted(q.queue, patterns) and rdq._permitted(q.queue, queues))
 end;
-
-comment on function rdq._serves_run(text[], jsonb, text[]) is
-'Tells whether a run takes from a queue that matches patterns. queues are the patterns of the operator who
-started it.';
 
 -- Clock: finds and corrects the times that were stored while the database's clock was ahead.
 --
@@ -31757,6 +30727,8 @@ once the clock is right, and again until it returns 0: one call takes 10,000 of 
 
 Deadlines, the ends of pauses, the history and the audit stay as they are. Errors: RD001, RD003, RD004, RD007, RD010.';
 
+-- Returns up to most things of each kind in a queue that wait for a clock that was ahead, with the time that shows it. It
+-- examines only reach of each kind, or all if that is null.
 create or replace function rdq._ahead_of_clock(settings rdq.queue, most integer, reach integer)
 returns table (kind text, id uuid, at timestamptz)
 language plpgsql stable
@@ -31851,10 +30823,7 @@ begin
 end
 $$;
 
-comment on function rdq._ahead_of_clock(rdq.queue, integer, integer) is
-'Returns up to most things of each kind in a queue that wait for a clock that was ahead, with the time that shows it. It
-examines only reach of each kind, or all if that is null.';
-
+-- Finds queues with times that were stored while the clock was ahead. Without deep, it examines the last 20 of each kind.
 create or replace function rdq._doctor_clock(patterns text[], deep boolean)
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -31869,13 +30838,11 @@ as $$
   group by q.queue
 $$;
 
-comment on function rdq._doctor_clock(text[], boolean) is
-'Finds queues with times that were stored while the clock was ahead. Without deep, it examines the last 20 of each kind.';
-
 -- Faults: where a part of a tick fails, times out or is slow, that queue or run is set aside. It is then tried alone, after all
 -- other work, until it succeeds, so that it undoes nothing else. After a timeout, or where the application has triggers or foreign keys
 -- on rdq's tables, each try waits for a backoff, so that it takes about a tenth of one worker's time.
 
+-- Returns the faults of these queues and of the caller's runs, the oldest first.
 create or replace function rdq._faults_in(queues text[]) returns rdq.upkeep_fault[]
 language plpgsql
 as $$
@@ -31900,8 +30867,7 @@ begin
 end
 $$;
 
-comment on function rdq._faults_in(text[]) is 'Returns the faults of these queues and of the caller''s runs, the oldest first.';
-
+-- Returns a fault that has just happened.
 create or replace function rdq._fault(part text, subject text, began_at timestamptz, code text, message text) returns rdq.upkeep_fault
 language sql
 as $$
@@ -31911,8 +30877,7 @@ as $$
     rdq._clip(message, 1024), true
 $$;
 
-comment on function rdq._fault(text, text, timestamptz, text, text) is 'Returns a fault that has just happened.';
-
+-- Stores a fault. Returns false if it cannot, as in a read-only transaction.
 create or replace function rdq._note_fault(fault rdq.upkeep_fault) returns boolean
 language plpgsql
 as $$
@@ -31925,8 +30890,7 @@ exception when others then
 end
 $$;
 
-comment on function rdq._note_fault(rdq.upkeep_fault) is 'Stores a fault. Returns false if it cannot, as in a read-only transaction.';
-
+-- Deletes a fault. Returns null if it is gone, or if another tick is trying it again.
 create or replace function rdq._clear_fault(part text, subject text) returns boolean
 language sql
 as $$
@@ -31935,8 +30899,7 @@ as $$
   returning true
 $$;
 
-comment on function rdq._clear_fault(text, text) is 'Deletes a fault. Returns null if it is gone, or if another tick is trying it again.';
-
+-- Tells whether a tick may fire triggers or foreign keys of the application.
 create or replace function rdq._has_host_triggers() returns boolean
 language sql stable
 as $$
@@ -31947,8 +30910,7 @@ as $$
   )
 $$;
 
-comment on function rdq._has_host_triggers() is 'Tells whether a tick may fire triggers or foreign keys of the application.';
-
+-- Lets a deferred key fail in its part. At the commit, it would undo the whole tick.
 create or replace function rdq._undefer_constraints() returns void
 language plpgsql
 as $$
@@ -31959,8 +30921,7 @@ exception when others then
 end
 $$;
 
-comment on function rdq._undefer_constraints() is 'Lets a deferred key fail in its part. At the commit, it would undo the whole tick.';
-
+-- Finds the faults of ticks, and foreign keys into rdq, which are their usual cause.
 create or replace function rdq._doctor_faults(patterns text[]) returns table (severity text, subject text, finding text, advice text)
 language sql stable
 as $$
@@ -31986,10 +30947,9 @@ as $$
     and (select t.relnamespace from pg_class t where t.oid = c.confrelid) = to_regnamespace('rdq')
 $$;
 
-comment on function rdq._doctor_faults(text[]) is 'Finds the faults of ticks, and foreign keys into rdq, which are their usual cause.';
-
 -- Part: one kind of periodic work, such as retention, which succeeds or fails by itself. Its subjects are queues or runs.
 
+-- Does a part for all subjects without a fault, or for the one that is retried. handled is null if it was not tried.
 create or replace function rdq._try_part(
   part text, retried text, queues text[], faults rdq.upkeep_fault[], max_tasks integer, spare interval, slow_after interval,
   out began_at timestamptz, out handled integer, out purged integer, out again_in interval, out fault rdq.upkeep_fault
@@ -32061,9 +31021,7 @@ exception when others or query_canceled then
 end
 $$;
 
-comment on function rdq._try_part(text, text, text[], rdq.upkeep_fault[], integer, interval, interval) is
-'Does a part for all subjects without a fault, or for the one that is retried. handled is null if it was not tried.';
-
+-- Returns the queues or the ids of the runs that a part takes one by one. An empty text stands for all queues at once.
 create or replace function rdq._tick_subjects(part text, retried text, queues text[], aside text[], most integer) returns text[]
 language plpgsql
 set enable_seqscan = off
@@ -32107,9 +31065,6 @@ begin
 end
 $$;
 
-comment on function rdq._tick_subjects(text, text, text[], text[], integer) is
-'Returns the queues or the ids of the runs that a part takes one by one. An empty text stands for all queues at once.';
-
 -- Tick: one limited step of all periodic work.
 --
 -- Workers call it through rdq.upkeep; psql or a scheduler can do so too. It can run in any number of sessions at once,
@@ -32148,6 +31103,7 @@ tick without an error. So give a tick a statement of its own.
 
 Errors: RD001, RD002, RD007.';
 
+-- Does the work of tick(), and says how soon its runs may have more to do.
 create or replace function rdq._tick(
   max_tasks integer, queues text[], spare interval,
   out reclaimed bigint, out given_up bigint, out redriven bigint, out purged bigint, out problems text[], out redrive_in interval, out other_in interval
@@ -32232,8 +31188,6 @@ begin
 end
 $$;
 
-comment on function rdq._tick(integer, text[], interval) is 'Does the work of tick(), and says how soon its runs may have more to do.';
-
 -- Upkeep: when a worker ticks, and when one that runs until idle may stop. So no worker needs rules of its own for these.
 
 create or replace function rdq.upkeep(queues text[] default null, spare interval default null)
@@ -32310,6 +31264,7 @@ Errors: RD001, RD002, RD007.';
 --
 -- The upgrade calls it, and so does each tick, because a call that began before the upgrade may start one more.
 
+-- Moves the rows of rdq.redrive_run and rdq.purge_run into rdq.run. Skips those that are locked.
 create or replace function rdq._adopt_runs() returns void
 language plpgsql
 as $$
@@ -32366,8 +31321,7 @@ begin
 end
 $$;
 
-comment on function rdq._adopt_runs() is 'Moves the rows of rdq.redrive_run and rdq.purge_run into rdq.run. Skips those that are locked.';
-
+-- Stores the ids that an unfinished run of an earlier revision has yet to get to.
 create or replace function rdq._adopt_tasks(run rdq.run, cursor_at timestamptz, cursor_id uuid) returns rdq.run
 language plpgsql
 set enable_nestloop = on
@@ -32404,12 +31358,11 @@ begin
 end
 $$;
 
-comment on function rdq._adopt_tasks(rdq.run, timestamptz, uuid) is 'Stores the ids that an unfinished run of an earlier revision has yet to get to.';
-
 -- Adopt incidents: moves what revisions up to 12 knew of outages into the record, and their tasks into notes.
 --
 -- The upgrade calls it, and so does each tick, because a call that began before the upgrade may write more.
 
+-- Empties the tables in which earlier revisions kept announcements and recoveries.
 create or replace function rdq._adopt_incidents() returns void
 language plpgsql
 set enable_seqscan = off
@@ -32496,8 +31449,6 @@ begin
 end
 $$;
 
-comment on function rdq._adopt_incidents() is 'Empties the tables in which earlier revisions kept announcements and recoveries.';
-
 -- Plan: which function a handler names, and whether a payload fits it. It runs nothing of the application.
 --
 -- Any producer of a queue chooses the handler and the payload. So a handler is only ever compared with the names in one schema, and the
@@ -32505,6 +31456,7 @@ comment on function rdq._adopt_incidents() is 'Empties the tables in which earli
 --
 -- Viewers read failures, but may not read payloads. So a message names arguments and types, and never a value.
 
+-- Refuses (RD002, RD003, RD007) a schema whose functions the caller must not run as handlers.
 create or replace function rdq._check_handlers(handlers text) returns void
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
@@ -32529,8 +31481,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_handlers(text) is 'Refuses (RD002, RD003, RD007) a schema whose functions the caller must not run as handlers.';
-
+-- Returns the function of a handler, or says why the schema has none that the caller can run.
 create or replace function rdq._find_handler(handlers text, handler text, out function_id oid, out problem text)
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
@@ -32558,8 +31509,7 @@ begin
 end
 $$;
 
-comment on function rdq._find_handler(text, text) is 'Returns the function of a handler, or says why the schema has none that the caller can run.';
-
+-- Returns the arguments of a handler's function in their order, each also as the definition of a column.
 create or replace function rdq._arguments_of(function_id oid) returns table (name text, type_id oid, definition text, is_required boolean)
 language sql stable
 -- Inlined.
@@ -32574,8 +31524,8 @@ as $$
   where p.oid = function_id
 $$;
 
-comment on function rdq._arguments_of(oid) is 'Returns the arguments of a handler''s function in their order, each also as the definition of a column.';
-
+-- Returns the statement that calls a handler, with the arguments as its parameter. Otherwise the finding is no_handler,
+-- no_argument or misfit, and problem says it in words.
 create or replace function rdq._plan_call(
   handlers text, handler text, payload bytea, is_event boolean,
   out function_id oid, out arguments jsonb, out statement text, out finding text, out problem text
@@ -32625,10 +31575,7 @@ begin
 end
 $$;
 
-comment on function rdq._plan_call(text, text, bytea, boolean) is
-'Returns the statement that calls a handler, with the arguments as its parameter. Otherwise the finding is no_handler, no_argument or
-misfit, and problem says it in words.';
-
+-- Says which of the arguments cannot be converted to its type; null if all can.
 create or replace function rdq._misfit(function_id oid, arguments jsonb) returns text
 language plpgsql
 -- Not with its own search_path: the check of a domain must find what it found in the call.
@@ -32649,14 +31596,14 @@ begin
 end
 $$;
 
-comment on function rdq._misfit(oid, jsonb) is 'Says which of the arguments cannot be converted to its type; null if all can.';
-
 -- Call: runs one handler in a subtransaction, for rdq.work, rdq.guard and rdq.rehearse alike. If it fails, its work is undone, and
 -- its error becomes a failure as any worker reports it.
 --
 -- A handler has exactly the rights and the search_path of the caller. So nothing on the way to it is security definer, or has a
 -- search_path of its own.
 
+-- Calls the function of a handler. The outcome is SUCCEEDS, FAILS, or UNROUTABLE if nothing was called and the task is for a
+-- newer worker. It also catches a cancel and a timeout, so the caller must pass the failure to _pass_on_cancel().
 create or replace function rdq._call_handler(
   handlers text, handler text, payload bytea, task_id uuid, is_event boolean, is_edited boolean, checks_deferred boolean,
   out outcome text, out failure jsonb
@@ -32699,10 +31646,7 @@ begin
 end
 $$;
 
-comment on function rdq._call_handler(text, text, bytea, uuid, boolean, boolean, boolean) is
-'Calls the function of a handler. The outcome is SUCCEEDS, FAILS, or UNROUTABLE if nothing was called and the task is for a newer worker.
-It also catches a cancel and a timeout, so the caller must pass the failure to _pass_on_cancel().';
-
+-- Raises a cancel or a timeout that has ended a handler. Both mean the whole statement, and a timeout fires only once.
 create or replace function rdq._pass_on_cancel(failure jsonb) returns void
 language plpgsql
 set search_path = pg_catalog, pg_temp
@@ -32714,15 +31658,12 @@ begin
 end
 $$;
 
-comment on function rdq._pass_on_cancel(jsonb) is
-'Raises a cancel or a timeout that has ended a handler. Both mean the whole statement, and a timeout fires only once.';
-
+-- Returns the failure of a payload that does not fit its function; null for null.
 create or replace function rdq._payload_failure(problem text) returns jsonb
 language sql immutable strict
 return jsonb_build_object('type', 'sql.22023', 'message', problem, 'class', 'PERMANENT');
 
-comment on function rdq._payload_failure(text) is 'Returns the failure of a payload that does not fit its function; null for null.';
-
+-- Returns the failure of an error of PostgreSQL, whose code is a SQLSTATE.
 create or replace function rdq._sql_failure(code text, message text, context text, relation text, violated text) returns jsonb
 language plpgsql immutable
 set search_path = pg_catalog, pg_temp
@@ -32741,8 +31682,7 @@ begin
 end
 $$;
 
-comment on function rdq._sql_failure(text, text, text, text, text) is 'Returns the failure of an error of PostgreSQL, whose code is a SQLSTATE.';
-
+-- Returns the functions and lines in the context of a handler's error, the innermost first.
 create or replace function rdq._sql_stack(context text) returns text
 language plpgsql immutable
 set search_path = pg_catalog, pg_temp
@@ -32763,13 +31703,12 @@ begin
 end
 $$;
 
-comment on function rdq._sql_stack(text) is 'Returns the functions and lines in the context of a handler''s error, the innermost first.';
-
 -- Session: what a handler of rdq.work sets must not reach the next task, and what the caller has set must reach all.
 --
 -- Only "reset all" undoes a setting whose name is unknown. So the caller's settings are noted before the first task, and set again after
 -- each. The functions that do so have no "set" clause, which would hide the caller's value of that setting.
 
+-- Returns the role of this session, and what it has set and could set again.
 create or replace function rdq._session_settings() returns jsonb
 language plpgsql
 as $$
@@ -32789,8 +31728,7 @@ begin
 end
 $$;
 
-comment on function rdq._session_settings() is 'Returns the role of this session, and what it has set and could set again.';
-
+-- Returns the settings that this session may have set: those that PostgreSQL lists, and those that a function or a policy reads.
 create or replace function rdq._setting_names() returns text[]
 language sql stable
 return array(
@@ -32810,9 +31748,7 @@ return array(
   cross join regexp_matches(c.code collate "C", E'current_setting\\s*\\(\\s*''(\\w+\\.[\\w.]+)''', 'gi') m (found)
 );
 
-comment on function rdq._setting_names() is
-'Returns the settings that this session may have set: those that PostgreSQL lists, and those that a function or a policy reads.';
-
+-- Undoes every "set" of this session but for the role, and sets the _session_settings() again.
 create or replace function rdq._restore_settings(settings jsonb) returns void
 language plpgsql
 as $$
@@ -32823,8 +31759,6 @@ begin
   where s.key not in ('session_authorization', 'role');
 end
 $$;
-
-comment on function rdq._restore_settings(jsonb) is 'Undoes every "set" of this session but for the role, and sets the _session_settings() again.';
 
 -- Work: a worker inside the database, whose handlers are the functions of one schema. It uses only the public protocol.
 --
@@ -32920,6 +31854,8 @@ with its success, so it happens exactly once. Call it as a statement of its own,
 
 Errors: RD001, RD002, RD003, RD004, RD007, 2D000.';
 
+-- Claims a task, calls its handler and reports. The outcome is that of _call_handler(), LOST if the claim was lost before the
+-- call, or null if no task was due.
 create or replace procedure rdq._work_on_one(
   queues text[], handlers text, runner text, code_version text, settings jsonb, out handler text, out outcome text, out failure jsonb
 )
@@ -32974,16 +31910,12 @@ begin
 end
 $$;
 
-comment on procedure rdq._work_on_one(text[], text, text, text, jsonb) is
-'Claims a task, calls its handler and reports. The outcome is that of _call_handler(), LOST if the claim was lost before the call, or
-null if no task was due.';
-
+-- Returns the name under which a call of rdq.work claims.
 create or replace function rdq._sql_runner(pid integer, began_at timestamptz) returns text
 language sql stable
 return format('rdq.work-%s-%s', pid, floor(extract(epoch from began_at)));
 
-comment on function rdq._sql_runner(integer, timestamptz) is 'Returns the name under which a call of rdq.work claims.';
-
+-- Refuses (RD002, RD004) a span or an isolation level with which rdq.work cannot run.
 create or replace function rdq._check_work(span interval) returns void
 language plpgsql
 set search_path = pg_catalog, pg_temp
@@ -33006,8 +31938,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_work(interval) is 'Refuses (RD002, RD004) a span or an isolation level with which rdq.work cannot run.';
-
+-- Does the periodic work, and returns when it is due again.
 create or replace function rdq._upkeep_and_warn(queues text[]) returns timestamptz
 language plpgsql
 set search_path = pg_catalog, pg_temp
@@ -33022,8 +31953,6 @@ begin
   return clock_timestamp() + done.again_in;
 end
 $$;
-
-comment on function rdq._upkeep_and_warn(text[]) is 'Does the periodic work, and returns when it is due again.';
 
 -- Guard: calls a handler now, in the caller's transaction, and submits a task only if that fails.
 
@@ -33127,6 +32056,8 @@ Sequences advance, and what a handler does outside the transaction is not undone
 
 Errors: RD002, RD003, RD007.';
 
+-- Returns the ids, each once. Refuses (RD002, RD003, RD007) tasks that the caller may not read, and a patch that a redrive
+-- would refuse.
 create or replace function rdq._check_rehearsal(task_ids uuid[], patch jsonb) returns uuid[]
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -33150,9 +32081,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_rehearsal(uuid[], jsonb) is
-'Returns the ids, each once. Refuses (RD002, RD003, RD007) tasks that the caller may not read, and a patch that a redrive would refuse.';
-
+-- Rehearses one task. Returns what _call_handler() does, or REDACTED.
 create or replace function rdq._call_and_undo(handlers text, task_id uuid, patch jsonb, out outcome text, out failure jsonb)
 language plpgsql
 as $$
@@ -33174,8 +32103,8 @@ exception when sqlstate 'RDUND' then
 end
 $$;
 
-comment on function rdq._call_and_undo(text, uuid, jsonb) is 'Rehearses one task. Returns what _call_handler() does, or REDACTED.';
-
+-- Returns a task as a worker would get it after a redrive with this patch; nulls if a part of its payload is hidden from the
+-- caller.
 create or replace function rdq._task_to_rehearse(
   task_id uuid, patch jsonb, out handler text, out payload bytea, out is_event boolean, out is_edited boolean
 )
@@ -33197,9 +32126,7 @@ begin
 end
 $$;
 
-comment on function rdq._task_to_rehearse(uuid, jsonb) is
-'Returns a task as a worker would get it after a redrive with this patch; nulls if a part of its payload is hidden from the caller.';
-
+-- Counts the rows that this transaction has written, by verb and table. Returns null if the server does not count them.
 create or replace function rdq._rows_written() returns jsonb
 language plpgsql
 set search_path = pg_catalog, pg_temp
@@ -33232,9 +32159,7 @@ begin
 end
 $$;
 
-comment on function rdq._rows_written() is
-'Counts the rows that this transaction has written, by verb and table. Returns null if the server does not count them.';
-
+-- Returns what was written between two results of _rows_written().
 create or replace function rdq._rows_between(before jsonb, after jsonb) returns jsonb
 language sql immutable strict
 return (
@@ -33242,8 +32167,6 @@ return (
   from jsonb_each_text(after) a, lateral (select a.value::bigint - coalesce((before ->> a.key)::bigint, 0)) n (rows)
   where n.rows > 0
 );
-
-comment on function rdq._rows_between(jsonb, jsonb) is 'Returns what was written between two results of _rows_written().';
 
 -- Creating, changing and dropping a queue, which concerns every layer that keeps something about it.
 --
@@ -33349,6 +32272,7 @@ comment on function rdq.drop_queue(text) is
 'Drops a queue that holds no task, neither live nor ended. Its endpoints are dropped too, each with a row in the
 audit. Errors: RD001, RD004, RD007, RD010.';
 
+-- Creates a queue or changes its settings. Every change of settings goes through this function.
 create or replace function rdq._configure(queue text, settings jsonb, action text) returns void
 language plpgsql
 set lock_timeout = '5s'
@@ -33407,16 +32331,12 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._configure(text, jsonb, text) is
-'Creates a queue or changes its settings. Every change of settings goes through this function.';
-
+-- Returns checked settings in which a rule matches the type of error that it names, even if that was copied from a chat message.
 create or replace function rdq._with_pasted_rules(settings jsonb) returns jsonb
 language sql immutable
 return jsonb_set_lax(settings, '{error_rules}', rdq._from_chat(settings ->> 'error_rules')::jsonb, null_value_treatment => 'return_target');
 
-comment on function rdq._with_pasted_rules(jsonb) is
-'Returns checked settings in which a rule matches the type of error that it names, even if that was copied from a chat message.';
-
+-- Returns the settings of a queue that can hold tasks back.
 create or replace function rdq._flow_settings(settings rdq.queue) returns jsonb
 language sql stable
 return jsonb_build_array(
@@ -33424,8 +32344,8 @@ return jsonb_build_array(
   settings.lane_on_dead, settings.breaker
 );
 
-comment on function rdq._flow_settings(rdq.queue) is 'Returns the settings of a queue that can hold tasks back.';
-
+-- Stores those of the checked settings that _other_settings() returns, and tells whether one has changed. The caller has locked
+-- the queue. Refuses (RD001, RD007) a new target of events to which the caller could not submit.
 create or replace function rdq._set_other_settings(queue text, settings jsonb) returns boolean
 language plpgsql
 as $$
@@ -33455,14 +32375,12 @@ begin
 end
 $$;
 
-comment on function rdq._set_other_settings(text, jsonb) is
-'Stores those of the checked settings that _other_settings() returns, and tells whether one has changed. The caller has locked
-the queue. Refuses (RD001, RD007) a new target of events to which the caller could not submit.';
-
 -- Schedule: finds a queue that gives a bug fewer attempts than its max_attempts or its ladder seem to promise.
 --
 -- Whoever sets these is told at once, and the doctor says the same later.
 
+-- Returns a sentence if the queue has its own max_attempts or ladder, whose end a task with AMBIGUOUS failures never reaches;
+-- else no row.
 create or replace function rdq._cut_schedule(q rdq.queue) returns setof text
 language sql stable
 as $$
@@ -33484,9 +32402,7 @@ as $$
     and (rdq._classify(null, null, q.error_rules) = 'AMBIGUOUS' or exists (select from rdq.endpoint e where e.queue = q.queue))
 $$;
 
-comment on function rdq._cut_schedule(rdq.queue) is
-'Returns a sentence if the queue has its own max_attempts or ladder, whose end a task with AMBIGUOUS failures never reaches; else no row.';
-
+-- Raises a notice if the settings that were just given concern the schedule, and it ends early.
 create or replace function rdq._warn_of_schedule(queue text, given jsonb) returns void
 language plpgsql stable
 as $$
@@ -33500,9 +32416,6 @@ begin
   end loop;
 end
 $$;
-
-comment on function rdq._warn_of_schedule(text, jsonb) is
-'Raises a notice if the settings that were just given concern the schedule, and it ends early.';
 
 -- Views: what people look at.
 --
@@ -33561,6 +32474,7 @@ comment on view rdq._queue_counts is
 'Counts what takes longer the more of it there is: the waiting tasks, dead letters and sent leases of every queue.
 Each count reads the smallest index that has the queue.';
 
+-- Counts the successes of the last minute in a queue.
 create or replace function rdq._succeeded_per_minute(queue text) returns bigint
 language plpgsql stable
 set enable_seqscan = off
@@ -33586,8 +32500,7 @@ begin
 end
 $$;
 
-comment on function rdq._succeeded_per_minute(text) is 'Counts the successes of the last minute in a queue.';
-
+-- Counts the retrying tasks and the recent successes of a queue, for rdq.queue_stats.
 create or replace function rdq._activity(
   queue text,
   out retrying bigint,
@@ -33612,8 +32525,7 @@ begin
 end
 $$;
 
-comment on function rdq._activity(text) is 'Counts the retrying tasks and the recent successes of a queue, for rdq.queue_stats.';
-
+-- Returns what _activity() does, or nulls if the caller may not see the queue.
 create or replace function rdq._visible_activity(
   queue text,
   out retrying bigint,
@@ -33630,8 +32542,6 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._visible_activity(text) is 'Returns what _activity() does, or nulls if the caller may not see the queue.';
 
 create or replace view rdq.queue_stats with (security_barrier) as
 select
@@ -33688,6 +32598,7 @@ where (select rdq._queue_patterns('viewer')) is null
 comment on view rdq.endpoints is
 'The handlers that are HTTP callbacks. The header fields that are sent along are not shown.';
 
+-- Returns the calls of rdq.work that are in a handler, if the caller may see one of their queues.
 create or replace function rdq._busy_runners() returns text[]
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -33709,8 +32620,6 @@ begin
   );
 end
 $$;
-
-comment on function rdq._busy_runners() is 'Returns the calls of rdq.work that are in a handler, if the caller may see one of their queues.';
 
 create or replace view rdq._shown_runner as
 select
@@ -33942,6 +32851,7 @@ under each queue in which the redrive matched something.
 
 Errors: RD002.';
 
+-- Returns the ids of a page of rdq.tasks(), in its order, each with the time by which it is sorted.
 create or replace function rdq._task_keys(queue text, status text, max_rows integer, after text)
 returns table (task_id uuid, at timestamptz)
 language plpgsql stable
@@ -34001,9 +32911,6 @@ begin
 end
 $$;
 
-comment on function rdq._task_keys(text, text, integer, text) is
-'Returns the ids of a page of rdq.tasks(), in its order, each with the time by which it is sorted.';
-
 -- Help: today's public functions and views, for somebody in psql. \df would also list the private and the superseded ones.
 
 create or replace view rdq.help with (security_barrier) as
@@ -34045,6 +32952,7 @@ That of a procedure also begins with `call`.';
 
 -- Hit: in which part of a task a search finds a term, and what it says of that task.
 
+-- Returns the parts of what was submitted that have a term. An origin and an earlier payload count only if nothing is hidden.
 create or replace function rdq._parts_with(
   task_id uuid, dedupe_key text, lane text, headers jsonb, payload bytea, is_edited boolean, hidden jsonb, sieves bytea[], pattern text
 ) returns table (part text, content text)
@@ -34073,9 +32981,7 @@ as $$
     and rdq._has(decode(a.before ->> 'payload', 'base64'), sieves, pattern) and rdq._hidden_by_queue() -> a.queue = '[]'
 $$;
 
-comment on function rdq._parts_with(uuid, text, text, jsonb, bytea, boolean, jsonb, bytea[], text) is
-'Returns the parts of what was submitted that have a term. An origin and an earlier payload count only if nothing is hidden.';
-
+-- Returns the "matches" of a hit. They are not redacted, so only for an admin.
 create or replace function rdq._excerpts(task_id uuid, sieves bytea[], pattern text) returns jsonb
 language plpgsql stable
 -- Runs with the settings of _scan_tasks().
@@ -34100,8 +33006,7 @@ begin
 end
 $$;
 
-comment on function rdq._excerpts(uuid, bytea[], text) is 'Returns the "matches" of a hit. They are not redacted, so only for an admin.';
-
+-- Returns the part of the latest attempt of a task that has a term, if any has.
 create or replace function rdq._quoted_in(task_id uuid, sieves bytea[], pattern text) returns setof text
 language sql stable
 -- Inlined.
@@ -34128,8 +33033,7 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._quoted_in(uuid, bytea[], text) is 'Returns the part of the latest attempt of a task that has a term, if any has.';
-
+-- Adds to the hit of a task how that stands.
 create or replace function rdq._described(hit jsonb, term text) returns jsonb
 language plpgsql stable
 -- Runs with the settings of search().
@@ -34148,8 +33052,7 @@ begin
 end
 $$;
 
-comment on function rdq._described(jsonb, text) is 'Adds to the hit of a task how that stands.';
-
+-- Says in a line how a task stands.
 create or replace function rdq._task_in_words(task rdq.tasks) returns text
 language plpgsql stable
 -- Runs with the settings of search().
@@ -34194,8 +33097,6 @@ begin
   end;
 end
 $$;
-
-comment on function rdq._task_in_words(rdq.tasks) is 'Says in a line how a task stands.';
 
 -- Search: finds what somebody has pasted, without being told what it is.
 --
@@ -34314,6 +33215,7 @@ comment on function rdq.retention_summary(text) is
 'Says in words how long successes and dead letters are kept. It covers `queue`, or the queues that you may see, and is
 null if there is none. It explains a search that has found nothing. Errors: RD001, RD007.';
 
+-- Returns the hits of a search that indexes can find.
 create or replace function rdq._look_up(term text, queue text, max_rows integer) returns jsonb
 language plpgsql stable
 set enable_seqscan = off
@@ -34389,8 +33291,7 @@ begin
 end
 $$;
 
-comment on function rdq._look_up(text, text, integer) is 'Returns the hits of a search that indexes can find.';
-
+-- Reads a page of tasks for rdq.search, at least one. Those that are known have been looked up, and are no hits again.
 create or replace function rdq._scan_tasks(
   term text, queue text, status text, reads_all boolean, max_hits integer, after text, known uuid[],
   out hits jsonb, out tasks_read integer, out payloads_read integer, out payloads_cut integer, out read_until timestamptz, out page text
@@ -34504,9 +33405,7 @@ begin
 end
 $$;
 
-comment on function rdq._scan_tasks(text, text, text, boolean, integer, text, uuid[]) is
-'Reads a page of tasks for rdq.search, at least one. Those that are known have been looked up, and are no hits again.';
-
+-- Returns the roundest id above lower, up to higher. So a page does not name a task that its caller may not see.
 create or replace function rdq._id_between(higher uuid, lower uuid) returns uuid
 language sql immutable
 as $$
@@ -34517,8 +33416,6 @@ as $$
   order by n.digits
   limit 1
 $$;
-
-comment on function rdq._id_between(uuid, uuid) is 'Returns the roundest id above lower, up to higher. So a page does not name a task that its caller may not see.';
 
 -- What people see of lanes: their state, and why a task waits.
 --
@@ -34644,14 +33541,14 @@ with the oldest. `failed` counts those that did not succeed, whatever their clas
 
 Errors: RD001, RD002, RD007.';
 
+-- Tells whether the counts of _last_attempts() make a lane failing.
 create or replace function rdq._is_failing(queue text, attempts bigint, failed bigint) returns boolean
 language sql stable
 as $$
   select 2 * failed > attempts and not rdq._returns(queue)
 $$;
 
-comment on function rdq._is_failing(text, bigint, bigint) is 'Tells whether the counts of _last_attempts() make a lane failing.';
-
+-- Returns one row with the counts of lane_health(). unanswered counts the failures that would count for a breaker.
 create or replace function rdq._last_attempts(settings rdq.queue, lane_id uuid)
 returns table (attempts bigint, failed bigint, error_type text, succeeded_at timestamptz, unanswered bigint)
 language sql stable
@@ -34671,9 +33568,7 @@ as $$
   ) a
 $$;
 
-comment on function rdq._last_attempts(rdq.queue, uuid) is
-'Returns one row with the counts of lane_health(). unanswered counts the failures that would count for a breaker.';
-
+-- Returns the lanes that rdq.lanes shows of a queue, if the caller may see it.
 create or replace function rdq._lane_names(queue text) returns setof text
 language plpgsql stable security definer rows 10
 set search_path = pg_catalog, pg_temp
@@ -34706,8 +33601,7 @@ begin
 end
 $$;
 
-comment on function rdq._lane_names(text) is 'Returns the lanes that rdq.lanes shows of a queue, if the caller may see it.';
-
+-- Returns up to 200 lanes of a queue that are failing, and have dead letters that were not cancelled.
 create or replace function rdq._dying_lanes(settings rdq.queue) returns uuid[]
 language plpgsql stable
 -- Runs with the settings of _lane_names().
@@ -34731,8 +33625,6 @@ begin
   );
 end
 $$;
-
-comment on function rdq._dying_lanes(rdq.queue) is 'Returns up to 200 lanes of a queue that are failing, and have dead letters that were not cancelled.';
 
 create or replace view rdq.lanes with (security_barrier) as
 select q.queue, n.lane collate "C" as lane, s.*
@@ -34880,6 +33772,8 @@ comment on view rdq.running_tasks is
 'The tasks that workers hold: who holds each, since when, and for how long that is (`attempt_age`). A message that is back at
 its broker is `IN_FLIGHT` too, but is not here.';
 
+-- Returns the leases of a queue that have neither expired nor been sent to a broker, and those that rdq.work holds beyond their
+-- end.
 create or replace function rdq._renewed_leases(queue text) returns setof rdq.lease
 language sql stable
 -- Inlined into its callers. Reads lease_by_expiry.
@@ -34895,9 +33789,9 @@ as $$
   ) l
 $$;
 
-comment on function rdq._renewed_leases(text) is
-'Returns the leases of a queue that have neither expired nor been sent to a broker, and those that rdq.work holds beyond their end.';
-
+-- Returns those of the 1,001 oldest attempts of a queue that have run for five minutes, and ten times as long as any known success
+-- of their handler. usual is the longest of these successes, if there are five. Without it, an attempt counts as hung only after a
+-- day, or after the handler_timeout if that is longer.
 create or replace function rdq._long_attempts(settings rdq.queue)
 returns table (task_id uuid, handler text, runner text, age interval, usual interval, is_hung boolean)
 language plpgsql stable
@@ -34935,11 +33829,7 @@ begin
 end
 $$;
 
-comment on function rdq._long_attempts(rdq.queue) is
-'Returns those of the 1,001 oldest attempts of a queue that have run for five minutes, and ten times as long as any known success
-of their handler. usual is the longest of these successes, if there are five. Without it, an attempt counts as hung only after a
-day, or after the handler_timeout if that is longer.';
-
+-- Returns so many successes of a queue that ended until a moment, and so many that ended after it: the nearest of each.
 create or replace function rdq._successes_around(queue text, moment timestamptz, earlier integer, later integer)
 returns table (task_id uuid, handler text, runner text, started_at timestamptz, finished_at timestamptz)
 language plpgsql stable
@@ -34964,9 +33854,7 @@ begin
 end
 $$;
 
-comment on function rdq._successes_around(text, timestamptz, integer, integer) is
-'Returns so many successes of a queue that ended until a moment, and so many that ended after it: the nearest of each.';
-
+-- Returns the handlers of a queue that outlive their attempts, and when those ended.
 create or replace function rdq._stopping_handlers(queue text)
 returns table (task_id uuid, lane_id uuid, handler text, has_key boolean, runner text, ended_at timestamptz)
 language sql stable
@@ -34984,8 +33872,6 @@ as $$
   ) a on true
   where s.queue = _stopping_handlers.queue collate "C" and s.expires_at > clock_timestamp()
 $$;
-
-comment on function rdq._stopping_handlers(text) is 'Returns the handlers of a queue that outlive their attempts, and when those ended.';
 
 -- Recent stats: the numbers of rdq.queue_stats, for callers that ask often.
 --
@@ -35044,12 +33930,12 @@ begin
     ),
     c.dead,
     moment - least(d.due_at, laned.due_at), moment - c.oldest_dead_at, c.counted_at, recount,
-    l.in_flight + case
+    l.slots + case
       -- A lane that is full or stopped has no turn.
       when m.paused_at is null and coalesce(
         (select w.due_at from rdq.due w where w.queue = c.queue and w.lane_id is null and w.due_at between m.due_from and soon order by w.due_at limit 1),
         (select t.at from rdq.turn t where t.queue = c.queue and t.at between m.turns_from and soon order by t.at limit 1)
-      ) is not null then least(greatest(c.due, 1), l.in_flight + 1)
+      ) is not null then least(greatest(c.due, 1), l.slots + 1)
       when l.in_flight > 0 then 0
       -- An intake has to settle them.
       when c.sent > 0 then 1
@@ -35080,9 +33966,16 @@ begin
     limit 1
   ) laned on true
   cross join lateral (
-    select count(*) as in_flight, count(*) filter (where l.expires_at <= moment) as expired
-    from rdq.lease l
-    where l.queue = c.queue and l.expires_at >= m.expires_from and l.expires_at < rdq._sent_from()
+    select
+      coalesce(sum(w.in_flight), 0)::bigint as in_flight, coalesce(sum(w.expired), 0)::bigint as expired,
+      -- What a worker has claimed ahead takes no slot.
+      coalesce(sum(least(w.in_flight, (select r.concurrency from rdq.runner r where r.runner = w.runner and r.concurrency > 0))), 0)::bigint as slots
+    from (
+      select l.runner, count(*) as in_flight, count(*) filter (where l.expires_at <= moment) as expired
+      from rdq.lease l
+      where l.queue = c.queue and l.expires_at >= m.expires_from and l.expires_at < rdq._sent_from()
+      group by l.runner
+    ) w
   ) l;
 end
 $$;
@@ -35093,11 +33986,12 @@ comment on function rdq.recent_queue_stats() is
 `recount_due` is true if it is time to call `rdq.refresh_queue_stats`.
 
 `demand` is for autoscalers: how many slots of workers the queue can use. It counts the tasks in flight, also those
-whose lease has expired. If a task may start within a minute, it adds the due tasks, but at most one more than are in
-flight, because a limit may hold the others back. It is at least 1 while a deadline has passed, a bulk redrive is
+whose lease has expired, but no more for a worker than its `concurrency`. If a task may start within a minute, it adds the due tasks, but
+at most one more than that count, because a limit may hold the others back. It is at least 1 while a deadline has passed, a bulk redrive is
 running or a probe of recovery is due, since these need `rdq.tick`. Tasks that are back at their broker need one slot together, and their part of
 `in_flight` comes from the last count.';
 
+-- Tells whether a probe of a queue is due, or recovery has yet to learn of an outcome or a death.
 create or replace function rdq._recovery_needs_tick(queue text) returns boolean
 language plpgsql stable
 -- Runs with the settings of recent_queue_stats().
@@ -35117,8 +34011,6 @@ begin
   );
 end
 $$;
-
-comment on function rdq._recovery_needs_tick(text) is 'Tells whether a probe of a queue is due, or recovery has yet to learn of an outcome or a death.';
 
 create or replace function rdq.queue_overview()
 returns table (
@@ -35201,6 +34093,7 @@ comment on function rdq.queue_health(boolean) is
   1,001. It compares with up to 1,000 successes of the queue. If fewer than five are of that handler, an attempt must also have
   run for a day, and for the queue''s `handler_timeout`.';
 
+-- Counts the dead letters of a queue that were cancelled and the others, and finds the oldest of these.
 create or replace function rdq._count_dead(queue text, out failed bigint, out cancelled bigint, out oldest_failed_at timestamptz)
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -35218,8 +34111,7 @@ begin
 end
 $$;
 
-comment on function rdq._count_dead(text) is 'Counts the dead letters of a queue that were cancelled and the others, and finds the oldest of these.';
-
+-- Looks at so many dead letters of a queue from a time on, the oldest first, and returns those that were not cancelled.
 create or replace function rdq._failed_since(queue text, since timestamptz, looks integer) returns table (dead_at timestamptz)
 language sql stable
 -- Inlined. Reads dead_by_queue. The condition on the queue is not an equality, because dead_by_time would have the order too.
@@ -35234,9 +34126,6 @@ as $$
   ) d
   where d.reason <> 'CANCELLED'
 $$;
-
-comment on function rdq._failed_since(text, timestamptz, integer) is
-'Looks at so many dead letters of a queue from a time on, the oldest first, and returns those that were not cancelled.';
 
 create or replace function rdq.refresh_queue_stats() returns void
 language plpgsql security definer
@@ -35284,6 +34173,7 @@ comment on function rdq.refresh_queue_stats() is
 or if the last count is recent: a count that took one second is good for 100 seconds. If counting is quick,
 nothing is stored. Errors: RD007.';
 
+-- Returns the last count, or null if there is none or it has expired.
 create or replace function rdq._stored_count() returns rdq.queue_count
 language plpgsql stable
 as $$
@@ -35297,14 +34187,10 @@ begin
 end
 $$;
 
-comment on function rdq._stored_count() is 'Returns the last count, or null if there is none or it has expired.';
-
+-- Returns from which duration on counting the tasks is so slow that the result is stored.
 create or replace function rdq._slow_count() returns interval
 language sql immutable
 return interval '20 milliseconds';
-
-comment on function rdq._slow_count() is
-'Returns from which duration on counting the tasks is so slow that the result is stored.';
 
 -- Failing runners: finds a worker that fails where others succeed, as one does that lacks a certificate or a handler.
 --
@@ -35349,6 +34235,7 @@ queue a runner leaves the list soon after its tasks have succeeded elsewhere, an
 
 Errors: RD001, RD007.';
 
+-- Does the work of failing_runners() for one queue, and the failures since a time.
 create or replace function rdq._failing_runners(queue text, since timestamptz)
 returns table (
   handler text, runner text, attempts bigint, failures bigint, other_attempts bigint, other_failures bigint,
@@ -35442,8 +34329,7 @@ begin
 end
 $$;
 
-comment on function rdq._failing_runners(text, timestamptz) is 'Does the work of failing_runners() for one queue, and the failures since a time.';
-
+-- Returns a sample of the attempts in a queue that have ended without success since a time.
 create or replace function rdq._latest_failures(queue text, since timestamptz)
 returns table (
   task_id uuid, handler text, runner text, started_at timestamptz, finished_at timestamptz, outcome text, attempt_no integer
@@ -35483,9 +34369,6 @@ begin
 end
 $$;
 
-comment on function rdq._latest_failures(text, timestamptz) is
-'Returns a sample of the attempts in a queue that have ended without success since a time.';
-
 -- Doctor: finds what is wrong with this installation, and says what to do.
 --
 -- Each finding has a subject, and advice that can be pasted: a statement, or a shell command, with a remark after "--"
@@ -35520,6 +34403,8 @@ row means that nothing was found. The severities are:
 The check is cheap. With `deep`, it also reads every task, and finds those whose rows somebody has changed by
 hand, and it checks that no lane has lost its turn.';
 
+-- Does the work of doctor(), with the owner's rights. sessions is what the caller may see of pg_stat_activity: pid,
+-- name, and when the transaction began.
 create or replace function rdq._doctor(deep boolean, sessions jsonb)
 returns table (severity text, subject text, finding text, advice text)
 language sql stable security definer
@@ -35564,12 +34449,9 @@ as $$
   order by array_position(array['error', 'warning', 'info'], f.severity), f.subject, f.finding
 $$;
 
-comment on function rdq._doctor(boolean, jsonb) is
-'Does the work of doctor(), with the owner''s rights. sessions is what the caller may see of pg_stat_activity: pid,
-name, and when the transaction began.';
-
 -- Doctor, the queues: finds work that is not done, and says who should do it.
 
+-- Finds queues whose work is not done: tasks that have been due for long, paused queues, and expired leases.
 create or replace function rdq._doctor_waiting(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -35665,9 +34547,8 @@ as $$
   where q.expired_for > interval '30 seconds' and e.span > interval '30 seconds'
 $$;
 
-comment on function rdq._doctor_waiting(text[]) is
-'Finds queues whose work is not done: tasks that have been due for long, paused queues, and expired leases.';
-
+-- Returns whether anybody works on a queue: how many runners were seen, and whether a worker holds a lease. finding
+-- says the same in words.
 create or replace function rdq._workers_of(queue text, out alive bigint, out held boolean, out finding text)
 language sql stable
 set enable_seqscan = off
@@ -35699,10 +34580,7 @@ as $$
   ) l
 $$;
 
-comment on function rdq._workers_of(text) is
-'Returns whether anybody works on a queue: how many runners were seen, and whether a worker holds a lease. finding
-says the same in words.';
-
+-- Tells whether the latest success of a queue was in rdq.work, less than a minute ago.
 create or replace function rdq._is_between_calls(queue text) returns boolean
 language sql stable
 -- Each call of rdq.work removes its entry when it ends, so only its successes show that one was there a moment ago.
@@ -35712,8 +34590,7 @@ return exists (
   where starts_with(s.runner collate "C", 'rdq.work-') and s.finished_at > statement_timestamp() - interval '1 minute'
 );
 
-comment on function rdq._is_between_calls(text) is 'Tells whether the latest success of a queue was in rdq.work, less than a minute ago.';
-
+-- Says how many tasks of a queue are due, with or without those in lanes.
 create or replace function rdq._due_tasks(queue text, with_lanes boolean) returns text
 language sql stable
 -- Runs with the settings of _doctor_waiting().
@@ -35727,8 +34604,7 @@ as $$
   ) d
 $$;
 
-comment on function rdq._due_tasks(text, boolean) is 'Says how many tasks of a queue are due, with or without those in lanes.';
-
+-- Finds errors with which ten or more tasks of one handler wait for a retry: the three most frequent of each queue.
 create or replace function rdq._doctor_retrying(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -35760,9 +34636,8 @@ as $$
   where rdq._permitted(q.queue, patterns)
 $$;
 
-comment on function rdq._doctor_retrying(text[]) is
-'Finds errors with which ten or more tasks of one handler wait for a retry: the three most frequent of each queue.';
-
+-- Returns waiting tasks that may have a history. It looks at the oldest thousand tickets and at the next thousand after a
+-- moment, with and without a lane, and returns at most so many of each.
 create or replace function rdq._tried_tasks(queue text, moment timestamptz, most integer) returns table (task_id uuid, life integer)
 language sql stable
 -- Inlined into its callers. Reads due_by_time and due_in_lanes.
@@ -35793,10 +34668,7 @@ as $$
   ) d
 $$;
 
-comment on function rdq._tried_tasks(text, timestamptz, integer) is
-'Returns waiting tasks that may have a history. It looks at the oldest thousand tickets and at the next thousand after a
-moment, with and without a lane, and returns at most so many of each.';
-
+-- Finds queues in which nobody ticks: tasks wait beyond their deadline, or old claim requests or counts of deaths pile up.
 create or replace function rdq._doctor_upkeep(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -35831,9 +34703,7 @@ as $$
   where rdq._permitted(q.queue, patterns) and w.span > interval '5 minutes'
 $$;
 
-comment on function rdq._doctor_upkeep(text[]) is
-'Finds queues in which nobody ticks: tasks wait beyond their deadline, or old claim requests or counts of deaths pile up.';
-
+-- Finds queues that have dead letters, old fingerprints, or ended tasks that should have been deleted by now.
 create or replace function rdq._doctor_finished(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -35909,9 +34779,7 @@ as $$
     and not exists (select from rdq.source s where s.queue = q.queue)
 $$;
 
-comment on function rdq._doctor_finished(text[]) is
-'Finds queues that have dead letters, old fingerprints, or ended tasks that should have been deleted by now.';
-
+-- Counts the dead letters of a queue that were not cancelled; 1001 means more than a thousand.
 create or replace function rdq._failed_letters(queue text) returns bigint
 language plpgsql stable
 -- Runs with the settings of _doctor_finished().
@@ -35943,9 +34811,7 @@ begin
 end
 $$;
 
-comment on function rdq._failed_letters(text) is
-'Counts the dead letters of a queue that were not cancelled; 1001 means more than a thousand.';
-
+-- Finds runs that make no progress: they are halted or paused, or no runner continues them.
 create or replace function rdq._doctor_redrives(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -35981,9 +34847,7 @@ as $$
   where r.what is not null and rdq._may_see_redrive(r.queues, r.filter, patterns)
 $$;
 
-comment on function rdq._doctor_redrives(text[]) is
-'Finds runs that make no progress: they are halted or paused, or no runner continues them.';
-
+-- Finds settings on_dead and on_event whose target does not take their events.
 create or replace function rdq._doctor_events(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -36015,8 +34879,8 @@ as $$
   where s.target is not null and rdq._permitted(s.queue, patterns) and (t.is_gone or w.is_stuck or s.problem is not null)
 $$;
 
-comment on function rdq._doctor_events(text[]) is 'Finds settings on_dead and on_event whose target does not take their events.';
-
+-- Finds live runners with different versions of your code. Their version of rdq does not matter: a runner refuses an older
+-- schema itself, and works with every newer one.
 create or replace function rdq._doctor_versions()
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -36036,12 +34900,9 @@ as $$
   having count(*) > 1
 $$;
 
-comment on function rdq._doctor_versions() is
-'Finds live runners with different versions of your code. Their version of rdq does not matter: a runner refuses an older
-schema itself, and works with every newer one.';
-
 -- Doctor, the tasks: finds those that cannot run as they were submitted, and rows that somebody has changed by hand.
 
+-- Finds handlers whose tasks were released twice in a row, because no runner has the handler or can run it.
 create or replace function rdq._doctor_unroutable(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -36079,9 +34940,8 @@ as $$
   group by n.queue, n.handler
 $$;
 
-comment on function rdq._doctor_unroutable(text[]) is
-'Finds handlers whose tasks were released twice in a row, because no runner has the handler or can run it.';
-
+-- Finds tasks that were submitted without the lane that their queue's settings need, or as text although they are JSON
+-- for an endpoint.
 create or replace function rdq._doctor_submits(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -36134,10 +34994,7 @@ as $$
   group by q.queue, t.handler
 $$;
 
-comment on function rdq._doctor_submits(text[]) is
-'Finds tasks that were submitted without the lane that their queue''s settings need, or as text although they are JSON
-for an endpoint.';
-
+-- Returns the latest tasks of a queue in each state, at most fifty. Those that ended more than a day ago are left out.
 create or replace function rdq._sample_tasks(queue text) returns setof rdq.task
 language sql stable
 -- Inlined into its caller.
@@ -36147,9 +35004,7 @@ as $$
   cross join lateral (select t.* from rdq.task t where t.id = s.task_id limit 1) t
 $$;
 
-comment on function rdq._sample_tasks(text) is
-'Returns the latest tasks of a queue in each state, at most fifty. Those that ended more than a day ago are left out.';
-
+-- Finds tickets and endpoints of queues that do not exist.
 create or replace function rdq._doctor_lost_queues(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -36194,8 +35049,7 @@ as $$
   from lost n
 $$;
 
-comment on function rdq._doctor_lost_queues(text[]) is 'Finds tickets and endpoints of queues that do not exist.';
-
+-- Finds tickets without a task, tasks without a ticket, and tasks with two. It reads every task.
 create or replace function rdq._doctor_tickets(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -36237,11 +35091,9 @@ as $$
   having count(*) > 1
 $$;
 
-comment on function rdq._doctor_tickets(text[]) is
-'Finds tickets without a task, tasks without a ticket, and tasks with two. It reads every task.';
-
 -- Doctor, the attempts: finds those that hang, runners that fail them, and schedules that allow fewer than they seem to.
 
+-- Finds attempts that hang, runners that fail them, and schedules that end early.
 create or replace function rdq._doctor_attempts(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -36291,8 +35143,7 @@ as $$
   where rdq._permitted(q.queue, patterns)
 $$;
 
-comment on function rdq._doctor_attempts(text[]) is 'Finds attempts that hang, runners that fail them, and schedules that end early.';
-
+-- Says what to do about the long attempts of a queue, of which this task has one.
 create or replace function rdq._advice_on_attempt(queue text, task_id uuid) returns text
 language sql stable
 return coalesce(
@@ -36302,8 +35153,8 @@ return coalesce(
     '  -- if they hang, restart their runners, which hands the tasks back, and give the queue a handler_timeout', queue)
 );
 
-comment on function rdq._advice_on_attempt(text, uuid) is 'Says what to do about the long attempts of a queue, of which this task has one.';
-
+-- Returns those of some queues whose workers spend half or more of their attempts on some that hang, or that have run for an hour
+-- without a precedent. More slots would not help them for long. finding continues a sentence about the tasks that wait.
 create or replace function rdq._held_slots(queues text[], patterns text[]) returns table (queue text, finding text, advice text)
 language plpgsql stable
 set enable_seqscan = off
@@ -36345,16 +35196,13 @@ begin
 end
 $$;
 
-comment on function rdq._held_slots(text[], text[]) is
-'Returns those of some queues whose workers spend half or more of their attempts on some that hang, or that have run for an hour
-without a precedent. More slots would not help them for long. finding continues a sentence about the tasks that wait.';
-
 -- Doctor, the lanes: finds lanes that have stopped, or that lack a breaker or a rate.
 --
 -- A queue may have a million lanes. So each check looks at a hundred or so, and makes one finding for the queue: it
 -- names one lane, and counts the others. The name of a lane may come from a stranger, and be long. So advice never
 -- contains it, and finds the lane by one of its tasks instead.
 
+-- Finds lanes that have stopped. Its checks run with its settings, and each returns one lane and how many it found.
 create or replace function rdq._doctor_lanes(patterns text[], deep boolean)
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -36381,9 +35229,7 @@ as $$
   where rdq._permitted(q.queue, patterns)
 $$;
 
-comment on function rdq._doctor_lanes(text[], boolean) is
-'Finds lanes that have stopped. Its checks run with its settings, and each returns one lane and how many it found.';
-
+-- Finds strict lanes whose first task is a dead letter.
 create or replace function rdq._doctor_dead_heads(settings rdq.queue)
 returns table (lane text, lanes bigint, finding text, advice text)
 language sql stable
@@ -36403,8 +35249,7 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._doctor_dead_heads(rdq.queue) is 'Finds strict lanes whose first task is a dead letter.';
-
+-- Finds lanes whose breaker is open or probing.
 create or replace function rdq._doctor_breakers(settings rdq.queue)
 returns table (lane text, lanes bigint, finding text, advice text)
 language sql stable
@@ -36423,8 +35268,7 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._doctor_breakers(rdq.queue) is 'Finds lanes whose breaker is open or probing.';
-
+-- Finds lanes in which a rate would help, and those in which a breaker would, among those of the next retries.
 create or replace function rdq._doctor_unguarded_lanes(settings rdq.queue)
 returns table (lane text, lanes bigint, finding text, advice text)
 language sql stable
@@ -36459,9 +35303,7 @@ as $$
   order by l.is_throttled, a.failed desc, l.lane_id
 $$;
 
-comment on function rdq._doctor_unguarded_lanes(rdq.queue) is
-'Finds lanes in which a rate would help, and those in which a breaker would, among those of the next retries.';
-
+-- Finds lanes whose pause has no end while tasks are due.
 create or replace function rdq._doctor_paused_lanes(settings rdq.queue)
 returns table (lane text, lanes bigint, finding text, advice text)
 language sql stable
@@ -36477,8 +35319,7 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._doctor_paused_lanes(rdq.queue) is 'Finds lanes whose pause has no end while tasks are due.';
-
+-- Finds lanes that could start a task, but that no claim will look at. With deep, it looks at every lane.
 create or replace function rdq._doctor_stranded_lanes(settings rdq.queue, deep boolean)
 returns table (lane text, lanes bigint, finding text, advice text)
 language sql stable
@@ -36507,9 +35348,7 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._doctor_stranded_lanes(rdq.queue, boolean) is
-'Finds lanes that could start a task, but that no claim will look at. With deep, it looks at every lane.';
-
+-- Returns since when a lane of a queue has waited for nothing but a worker. It ignores the last minute.
 create or replace function rdq._lanes_ready_since(settings rdq.queue) returns timestamptz
 language sql stable
 -- Runs with the settings of its caller.
@@ -36532,9 +35371,7 @@ as $$
   where d.due_at is not null
 $$;
 
-comment on function rdq._lanes_ready_since(rdq.queue) is
-'Returns since when a lane of a queue has waited for nothing but a worker. It ignores the last minute.';
-
+-- Returns the oldest ticket of a lane, if it has been due for a minute.
 create or replace function rdq._overdue_in_lane(lane_id uuid) returns table (task_id uuid, due_at timestamptz)
 language sql stable
 -- Inlined into its callers.
@@ -36546,10 +35383,9 @@ as $$
   limit 1
 $$;
 
-comment on function rdq._overdue_in_lane(uuid) is 'Returns the oldest ticket of a lane, if it has been due for a minute.';
-
 -- Doctor, the kept slots: finds handlers that run on after their timeout or cancel, and so keep other tasks from starting.
 
+-- Names for each queue the handler that has outlived its attempt longest, among those that hold a key or fill a limit.
 create or replace function rdq._doctor_stopping(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -36585,11 +35421,9 @@ as $$
   where rdq._permitted(q.queue, patterns)
 $$;
 
-comment on function rdq._doctor_stopping(text[]) is
-'Names for each queue the handler that has outlived its attempt longest, among those that hold a key or fill a limit.';
-
 -- Doctor, the roles: finds those that may do less than they were granted, or can read more.
 
+-- Finds what PUBLIC may use, roles that lack privileges of their capability, and harmful settings of roles.
 create or replace function rdq._doctor_access()
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -36634,9 +35468,7 @@ as $$
   where s.finding is not null
 $$;
 
-comment on function rdq._doctor_access() is
-'Finds what PUBLIC may use, roles that lack privileges of their capability, and harmful settings of roles.';
-
+-- Finds roles that can read payloads in the tables, whatever their capabilities are. The owner and superusers can anyway.
 create or replace function rdq._doctor_readers()
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -36659,13 +35491,11 @@ as $$
   ) r
 $$;
 
-comment on function rdq._doctor_readers() is
-'Finds roles that can read payloads in the tables, whatever their capabilities are. The owner and superusers can anyway.';
-
 -- Doctor, the server: finds settings, sessions and snapshots that harm rdq, and tables and indexes in bad condition.
 --
 -- A role that may see less of the server is told less. Nothing here fails on a standby.
 
+-- Finds settings of the server and of this session that harm rdq.
 create or replace function rdq._doctor_settings()
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -36701,8 +35531,7 @@ as $$
   where b.finding is not null
 $$;
 
-comment on function rdq._doctor_settings() is 'Finds settings of the server and of this session that harm rdq.';
-
+-- Says what a setting does to rdq; null if it does no harm.
 create or replace function rdq._bad_setting(inout name text, value text, out finding text)
 language sql stable
 as $$
@@ -36728,8 +35557,7 @@ as $$
     end
 $$;
 
-comment on function rdq._bad_setting(text, text) is 'Says what a setting does to rdq; null if it does no harm.';
-
+-- Reads a timeout from a setting, which is in milliseconds if it has no unit; null if there is none.
 create or replace function rdq._timeout(value text) returns interval
 language sql stable
 as $$
@@ -36742,9 +35570,7 @@ as $$
   )
 $$;
 
-comment on function rdq._timeout(text) is
-'Reads a timeout from a setting, which is in milliseconds if it has no unit; null if there is none.';
-
+-- Tells whether the database's collation has changed since its indexes were built.
 create or replace function rdq._collation_has_changed() returns boolean
 language sql stable
 return (
@@ -36753,9 +35579,7 @@ return (
   where d.datname = current_database()
 );
 
-comment on function rdq._collation_has_changed() is
-'Tells whether the database''s collation has changed since its indexes were built.';
-
+-- Finds locks that other sessions have held for long and that hinder rdq.
 create or replace function rdq._doctor_locks(held_for interval default '1 minute')
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -36787,9 +35611,7 @@ as $$
   group by r.run_id
 $$;
 
-comment on function rdq._doctor_locks(interval) is
-'Finds locks that other sessions have held for long and that hinder rdq.';
-
+-- Warns when the server's notification queue fills up. usage is pg_notification_queue_usage().
 create or replace function rdq._doctor_notices(usage double precision)
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -36802,9 +35624,7 @@ as $$
   where usage > 0.25
 $$;
 
-comment on function rdq._doctor_notices(double precision) is
-'Warns when the server''s notification queue fills up. usage is pg_notification_queue_usage().';
-
+-- Finds sessions and standbys whose snapshot is older than held_for, or than held_xids transactions.
 create or replace function rdq._doctor_sessions(
   sessions jsonb,
   held_for interval default '5 minutes',
@@ -36837,9 +35657,8 @@ as $$
   where a.age is not null and (a.age > held_xids or a.began_at < statement_timestamp() - held_for)
 $$;
 
-comment on function rdq._doctor_sessions(jsonb, interval, bigint) is
-'Finds sessions and standbys whose snapshot is older than held_for, or than held_xids transactions.';
-
+-- Finds prepared transactions that are older than held_for, and replication slots whose snapshot is older than
+-- held_xids transactions.
 create or replace function rdq._doctor_snapshots(held_for interval default '5 minutes', held_xids bigint default 1000000)
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -36864,10 +35683,7 @@ as $$
   where age(s.xmin) > held_xids
 $$;
 
-comment on function rdq._doctor_snapshots(interval, bigint) is
-'Finds prepared transactions that are older than held_for, and replication slots whose snapshot is older than
-held_xids transactions.';
-
+-- Finds tables that autovacuum does not clean fast enough, and invalid indexes.
 create or replace function rdq._doctor_vacuum()
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -36900,9 +35716,7 @@ as $$
   where c.relnamespace = 'rdq'::regnamespace and not i.indisvalid
 $$;
 
-comment on function rdq._doctor_vacuum() is
-'Finds tables that autovacuum does not clean fast enough, and invalid indexes.';
-
+-- Finds tables and indexes larger than least_bytes that need, by an estimate, less than a quarter of their size.
 create or replace function rdq._doctor_bloat(least_bytes bigint default 67108864)
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -36949,9 +35763,8 @@ as $$
     )
 $$;
 
-comment on function rdq._doctor_bloat(bigint) is
-'Finds tables and indexes larger than least_bytes that need, by an estimate, less than a quarter of their size.';
-
+-- Returns what the server knows about each table: its live and dead rows, after how many dead rows autovacuum
+-- starts, and when it last ran.
 create or replace function rdq._table_facts()
 returns table (
   oid oid,
@@ -36984,13 +35797,10 @@ as $$
   where c.relnamespace = 'rdq'::regnamespace and c.relkind = 'r'
 $$;
 
-comment on function rdq._table_facts() is
-'Returns what the server knows about each table: its live and dead rows, after how many dead rows autovacuum
-starts, and when it last ran.';
-
 -- Doctor, multixacts: submits that join one task at the same time share a row lock, and each new sharer makes PostgreSQL store
 -- the list of all of them. It has room for 2^32 such members until a vacuum has frozen every table of the server.
 
+-- Warns well before autovacuum begins to freeze in a hurry, which it does at half.
 create or replace function rdq._doctor_multixacts(members numeric)
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -37004,8 +35814,7 @@ as $$
   where members > 2 ^ 30
 $$;
 
-comment on function rdq._doctor_multixacts(numeric) is 'Warns well before autovacuum begins to freeze in a hurry, which it does at half.';
-
+-- Estimates how many members the multixacts of the server have.
 create or replace function rdq._multixact_members() returns numeric
 language sql stable
 as $$
@@ -37016,10 +35825,10 @@ as $$
   from pg_stat_slru s
 $$;
 
-comment on function rdq._multixact_members() is 'Estimates how many members the multixacts of the server have.';
-
 -- Doctor, the sources: finds intakes that are missing or unsafe, and windows that are too short.
 
+-- Finds sources whose letters are not read, not decoded, not sent or not settled, come back after their window, or have no
+-- identity.
 create or replace function rdq._doctor_sources(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -37107,20 +35916,17 @@ as $$
   group by s.queue, s.advice, f.what
 $$;
 
-comment on function rdq._doctor_sources(text[]) is
-'Finds sources whose letters are not read, not decoded, not sent or not settled, come back after their window, or have no identity.';
-
 -- Terms: masks a person's terms in what rdq keeps for people to read. Without terms, the pattern is null and nothing is read.
 --
 -- Names that programs go by are never masked: those of queues, handlers, runners and versions, ids and fingerprints, and who did
 -- something. pgtap_tests/erasure declares for each column whether it is erased or harmless.
 
+-- Returns a text without the terms of a _term_regex().
 create or replace function rdq._masked(content text, pattern text) returns text
 language sql immutable
 return coalesce(regexp_replace(content collate "C", pattern, rdq._erasure_mark(), 'g'), content);
 
-comment on function rdq._masked(text, text) is 'Returns a text without the terms of a _term_regex().';
-
+-- Returns somebody's JSON without the terms, in keys and values.
 create or replace function rdq._masked(value jsonb, pattern text) returns jsonb
 language plpgsql stable
 as $$
@@ -37137,8 +35943,7 @@ begin
 end
 $$;
 
-comment on function rdq._masked(jsonb, text) is 'Returns somebody''s JSON without the terms, in keys and values.';
-
+-- Masks the terms in an object of rdq's own, such as a filter, and leaves its keys, counts, names and ids.
 create or replace function rdq._masked_record(record jsonb, pattern text) returns jsonb
 language sql stable
 return case when jsonb_typeof(record) = 'object' and record::text collate "C" ~ pattern then (
@@ -37151,8 +35956,7 @@ return case when jsonb_typeof(record) = 'object' and record::text collate "C" ~ 
   from jsonb_each(record) m
 ) else record end;
 
-comment on function rdq._masked_record(jsonb, text) is 'Masks the terms in an object of rdq''s own, such as a filter, and leaves its keys, counts, names and ids.';
-
+-- Masks the terms in columns of text, in the rows of the queues that match patterns.
 create or replace function rdq._mask_columns(relation text, columns text[], sieves bytea[], pattern text, patterns text[]) returns jsonb
 language plpgsql
 as $$
@@ -37171,8 +35975,7 @@ begin
 end
 $$;
 
-comment on function rdq._mask_columns(text, text[], bytea[], text, text[]) is 'Masks the terms in columns of text, in the rows of the queues that match patterns.';
-
+-- Returns the lanes with a doubtful name, such as customer-4711, that are the person's because they have only these tasks.
 create or replace function rdq._lanes_named_after(terms text[], task_ids uuid[]) returns text[]
 language plpgsql stable
 -- Runs with the settings of _erase().
@@ -37189,9 +35992,8 @@ begin
 end
 $$;
 
-comment on function rdq._lanes_named_after(text[], uuid[]) is
-'Returns the lanes with a doubtful name, such as customer-4711, that are the person''s because they have only these tasks.';
-
+-- Returns the masked stack of an attempt, but only if masking its template and its message does not give that. A term may begin
+-- in the one and end in the other.
 create or replace function rdq._stack_masked_whole(attempt rdq.attempt, sieves bytea[], pattern text) returns setof text
 language sql stable
 -- Inlined.
@@ -37208,10 +36010,7 @@ as $$
   end
 $$;
 
-comment on function rdq._stack_masked_whole(rdq.attempt, bytea[], text) is
-'Returns the masked stack of an attempt, but only if masking its template and its message does not give that. A term may begin
-in the one and end in the other.';
-
+-- Returns the ids of the tasks that have a term in an error.
 create or replace function rdq._tasks_quoting(sieves bytea[], pattern text, patterns text[]) returns uuid[]
 language plpgsql stable
 -- Runs with the settings of _erase().
@@ -37231,8 +36030,7 @@ begin
 end
 $$;
 
-comment on function rdq._tasks_quoting(bytea[], text, text[]) is 'Returns the ids of the tasks that have a term in an error.';
-
+-- Masks the terms in the errors of the tasks that remain, which the caller has locked.
 create or replace function rdq._mask_history(quoting uuid[], sieves bytea[], pattern text, patterns text[]) returns jsonb
 language plpgsql
 -- Runs with the settings of _erase().
@@ -37279,8 +36077,7 @@ begin
 end
 $$;
 
-comment on function rdq._mask_history(uuid[], bytea[], text, text[]) is 'Masks the terms in the errors of the tasks that remain, which the caller has locked.';
-
+-- Masks the terms in runs, notes and reasons. Forgets the settings of an empty lane that is named after one.
 create or replace function rdq._mask_state(sieves bytea[], pattern text, patterns text[]) returns jsonb
 language plpgsql
 -- Runs with the settings of _erase().
@@ -37336,10 +36133,9 @@ begin
 end
 $$;
 
-comment on function rdq._mask_state(bytea[], text, text[]) is 'Masks the terms in runs, notes and reasons. Forgets the settings of an empty lane that is named after one.';
-
 -- Copies: what rdq has made of a task outside of its own rows, and can find without a term.
 
+-- Returns the ids of the events that describe one of the tasks.
 create or replace function rdq._events_about(task_ids uuid[]) returns uuid[]
 language plpgsql stable
 -- Runs with the settings of _erase().
@@ -37355,8 +36151,7 @@ begin
 end
 $$;
 
-comment on function rdq._events_about(uuid[]) is 'Returns the ids of the events that describe one of the tasks.';
-
+-- Returns the errors of tasks as an event about a whole cause would quote them.
 create or replace function rdq._quotes_of(task_ids uuid[]) returns text[]
 language plpgsql stable
 -- Runs with the settings of _erase().
@@ -37374,8 +36169,7 @@ begin
 end
 $$;
 
-comment on function rdq._quotes_of(uuid[]) is 'Returns the errors of tasks as an event about a whole cause would quote them.';
-
+-- Masks these quotes in the text of an event.
 create or replace function rdq._without_quotes(content text, quotes text[]) returns text
 language plpgsql immutable
 as $$
@@ -37389,8 +36183,7 @@ begin
 end
 $$;
 
-comment on function rdq._without_quotes(text, text[]) is 'Masks these quotes in the text of an event.';
-
+-- Masks the errors of erased tasks of these queues, and the terms, in the events that remain and in what later ones are made of.
 create or replace function rdq._mask_events(quotes text[], queues text[], sieves bytea[], pattern text, patterns text[]) returns jsonb
 language plpgsql
 -- Runs with the settings of _erase().
@@ -37434,9 +36227,7 @@ begin
 end
 $$;
 
-comment on function rdq._mask_events(text[], text[], bytea[], text, text[]) is
-'Masks the errors of erased tasks of these queues, and the terms, in the events that remain and in what later ones are made of.';
-
+-- Returns an event without the quotes and the terms.
 create or replace function rdq._masked_event(event jsonb, quotes text[], queues text[], pattern text, patterns text[]) returns jsonb
 language plpgsql stable
 as $$
@@ -37452,8 +36243,7 @@ begin
 end
 $$;
 
-comment on function rdq._masked_event(jsonb, text[], text[], text, text[]) is 'Returns an event without the quotes and the terms.';
-
+-- Removes the unsent events of tasks that are gone, and what redrives have kept of them or for them.
 create or replace function rdq._erase_copies(task_ids uuid[]) returns jsonb
 language plpgsql
 -- Runs with the settings of _erase().
@@ -37480,8 +36270,7 @@ begin
 end
 $$;
 
-comment on function rdq._erase_copies(uuid[]) is 'Removes the unsent events of tasks that are gone, and what redrives have kept of them or for them.';
-
+-- Removes the patches that were made for tasks that are gone, unless another task still needs them.
 create or replace function rdq._erase_patches(task_ids uuid[]) returns jsonb
 language plpgsql
 -- Runs with the settings of _erase().
@@ -37500,19 +36289,17 @@ begin
 end
 $$;
 
-comment on function rdq._erase_patches(uuid[]) is 'Removes the patches that were made for tasks that are gone, unless another task still needs them.';
-
+-- Tells whether a run may yet apply its edit to a task that exists.
 create or replace function rdq._needs_edit(run rdq.run) returns boolean
 language sql stable
 return run.state not in ('DONE', 'CANCELLED') and exists (
   select from rdq.batch b, unnest(b.task_ids) g (id) where b.run_id = run.run_id and (select true from rdq.task t where t.id = g.id)
 );
 
-comment on function rdq._needs_edit(rdq.run) is 'Tells whether a run may yet apply its edit to a task that exists.';
-
 -- The audit of an erasure. This is the one place that changes rows of the audit: it removes payloads and masks terms, and leaves who
 -- did what, when, and to how many.
 
+-- Returns a row of the audit without the terms, and without its task's contents if that is erased.
 create or replace function rdq._erased_entry(entry rdq.audit, is_traced boolean, pattern text) returns rdq.audit
 language plpgsql stable
 as $$
@@ -37525,8 +36312,7 @@ begin
 end
 $$;
 
-comment on function rdq._erased_entry(rdq.audit, boolean, text) is 'Returns a row of the audit without the terms, and without its task''s contents if that is erased.';
-
+-- Does the work of _erased_entry() for one column.
 create or replace function rdq._erased_values(record jsonb, is_traced boolean, pattern text) returns jsonb
 language sql stable
 -- The keys stay, so that the row is still known as an edit.
@@ -37536,8 +36322,7 @@ return rdq._masked_record(record, pattern) || (
   where record -> k.key <> 'null' and (is_traced or k.key = 'payload' and rdq._readable(decode(record ->> 'payload', 'base64')) collate "C" ~ pattern)
 );
 
-comment on function rdq._erased_values(jsonb, boolean, text) is 'Does the work of _erased_entry() for one column.';
-
+-- Returns the ids of the rows of the audit that an erasure has to change.
 create or replace function rdq._entries_to_erase(task_ids uuid[], sieves bytea[], pattern text, patterns text[]) returns bigint[]
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -37557,8 +36342,7 @@ begin
 end
 $$;
 
-comment on function rdq._entries_to_erase(uuid[], bytea[], text, text[]) is 'Returns the ids of the rows of the audit that an erasure has to change.';
-
+-- Writes the rows of the audit that record an erasure.
 create or replace function rdq._audit_erasure(task_ids uuid[], queues text[], entries bigint[], traced uuid[], reason text, counts jsonb) returns void
 language sql
 as $$
@@ -37578,8 +36362,7 @@ as $$
   order by t.queue
 $$;
 
-comment on function rdq._audit_erasure(uuid[], text[], bigint[], uuid[], text, jsonb) is 'Writes the rows of the audit that record an erasure.';
-
+-- Changes these rows of the audit. The caller has audited the erasure.
 create or replace function rdq._erase_entries(entries bigint[], task_ids uuid[], pattern text, patterns text[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -37600,10 +36383,9 @@ begin
 end
 $$;
 
-comment on function rdq._erase_entries(bigint[], uuid[], text, text[]) is 'Changes these rows of the audit. The caller has audited the erasure.';
-
 -- Kept: what an erasure has not read, and what still has a term or may have it. An erasure is complete only if this list is empty.
 
+-- Lists the queues and payloads that cannot be read, and the other tasks that were submitted with a term.
 create or replace function rdq._kept_tasks(sieves bytea[], word text, whole text, but_for uuid[], patterns text[]) returns jsonb
 language plpgsql stable
 -- Runs with the settings of _erase().
@@ -37635,9 +36417,7 @@ begin
 end
 $$;
 
-comment on function rdq._kept_tasks(bytea[], text, text, uuid[], text[]) is
-'Lists the queues and payloads that cannot be read, and the other tasks that were submitted with a term.';
-
+-- Adds to _kept_tasks() what masking has left, with doubts last.
 create or replace function rdq._kept(tasks jsonb, quoting uuid[], sieves bytea[], word text, patterns text[]) returns jsonb
 language sql stable
 as $$
@@ -37671,8 +36451,6 @@ as $$
     limit 100
   ))
 $$;
-
-comment on function rdq._kept(jsonb, uuid[], bytea[], text, text[]) is 'Adds to _kept_tasks() what masking has left, with doubts last.';
 
 -- Erase: deletes tasks of any status with every copy that rdq has made of them, and masks a person's terms wherever else they stand.
 --
@@ -37760,6 +36538,7 @@ A call reads all tasks, and with terms all attempts and the audit. Run it in a r
 
 Errors: RD002, RD004, RD007, RD010.';
 
+-- Does the work of rdq.erase_many.
 create or replace function rdq._erase(
   task_ids uuid[], terms text[], reason text, out erased bigint, out events bigint, out unknown bigint, out masked jsonb, out kept jsonb
 )
@@ -37834,8 +36613,7 @@ begin
 end
 $$;
 
-comment on function rdq._erase(uuid[], text[], text) is 'Does the work of rdq.erase_many.';
-
+-- Locks what represents each task, whatever its status, and returns the ids of those that exist.
 create or replace function rdq._lock_tasks(task_ids uuid[]) returns uuid[]
 language plpgsql
 set enable_seqscan = off
@@ -37870,8 +36648,7 @@ begin
 end
 $$;
 
-comment on function rdq._lock_tasks(uuid[]) is 'Locks what represents each task, whatever its status, and returns the ids of those that exist.';
-
+-- Cancels and purges tasks that the caller has locked.
 create or replace function rdq._remove_tasks(task_ids uuid[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -37894,8 +36671,7 @@ begin
 end
 $$;
 
-comment on function rdq._remove_tasks(uuid[]) is 'Cancels and purges tasks that the caller has locked.';
-
+-- Adds up objects of counts by their keys, and leaves out zeros.
 create or replace function rdq._added(counts jsonb[]) returns jsonb
 language sql immutable
 as $$
@@ -37903,8 +36679,6 @@ as $$
   from (select e.key, sum(e.value::bigint) as total from unnest(counts) c (count), jsonb_each(c.count) e group by e.key) s
   where s.total > 0
 $$;
-
-comment on function rdq._added(jsonb[]) is 'Adds up objects of counts by their keys, and leaves out zeros.';
 
 -- Move: what "rdq-runner cluster drain" does on each node. Only the owner of rdq can call these functions.
 --
@@ -37927,6 +36701,7 @@ comment on function rdq._added(jsonb[]) is 'Adds up objects of counts by their k
 -- A queue has one pause_reason, but a drain and an operator may both have paused it. Then the operator's reason follows the
 -- drain's, and its pause outlasts the drain. Nobody else ends the pause of a drain by mistake: see _keep_drain().
 
+-- Tells whether a task came from a broker and has not succeeded. It stays with its intake, because its trips do not move.
 create or replace function rdq._is_open_letter(task_id uuid) returns boolean
 language sql stable
 as $$
@@ -37934,9 +36709,7 @@ as $$
     and not exists (select from rdq.attempt a where a.task_id = _is_open_letter.task_id and a.outcome = 'SUCCEEDED')
 $$;
 
-comment on function rdq._is_open_letter(uuid) is
-'Tells whether a task came from a broker and has not succeeded. It stays with its intake, because its trips do not move.';
-
+-- Returns why this node cannot take part in a drain of these queues now.
 create or replace function rdq._drain_obstacles(node text, queues text[]) returns setof text
 language sql stable
 as $$
@@ -37956,8 +36729,8 @@ as $$
   ))
 $$;
 
-comment on function rdq._drain_obstacles(text, text[]) is 'Returns why this node cannot take part in a drain of these queues now.';
-
+-- Pauses a queue that is not paused. own_reason is that of an operator's pause on the old node, which outlasts the drain.
+-- Only the drain of earlier releases calls it.
 create or replace function rdq._pause_for_drain(node text, queue text, own_reason text) returns void
 language plpgsql
 as $$
@@ -37969,10 +36742,9 @@ begin
 end
 $$;
 
-comment on function rdq._pause_for_drain(text, text, text) is
-'Pauses a queue that is not paused. own_reason is that of an operator''s pause on the old node, which outlasts the drain.
-Only the drain of earlier releases calls it.';
-
+-- Deletes some 4 MiB of these tasks, and returns their envelopes. Leaves those that are locked, or whose handler may still run.
+-- One that waits for an extra attempt moves as it was before. One that recovery follows has recover_since, the time of that
+-- setting.
 create or replace function rdq._take_out(task_ids uuid[]) returns jsonb
 language plpgsql
 set enable_seqscan = off
@@ -38031,10 +36803,7 @@ begin
 end
 $$;
 
-comment on function rdq._take_out(uuid[]) is
-'Deletes some 4 MiB of these tasks, and returns their envelopes. Leaves those that are locked, or whose handler may still run.
-One that waits for an extra attempt moves as it was before. One that recovery follows has recover_since, the time of that setting.';
-
+-- Orders the copies of a task: the greatest has come furthest, or was submitted first.
 create or replace function rdq._progress(envelope jsonb) returns numeric[]
 language sql stable
 return array[
@@ -38042,8 +36811,7 @@ return array[
   (envelope ->> 'status' = 'DEAD')::integer, -extract(epoch from (envelope ->> 'created_at')::timestamptz)
 ];
 
-comment on function rdq._progress(jsonb) is 'Orders the copies of a task: the greatest has come furthest, or was submitted first.';
-
+-- Stores what _take_out() has returned on another node. Refuses (RD005, RD011) an id that belongs to other work.
 create or replace function rdq._receive(envelopes jsonb) returns void
 language plpgsql
 set enable_seqscan = off
@@ -38085,9 +36853,7 @@ begin
 end
 $$;
 
-comment on function rdq._receive(jsonb) is
-'Stores what _take_out() has returned on another node. Refuses (RD005, RD011) an id that belongs to other work.';
-
+-- Returns what moves besides tasks: pauses and settings of lanes, open breakers, notes on causes.
 create or replace function rdq._queue_state(queues text[]) returns table (queue text, lane text, kind text, content jsonb)
 language sql stable
 as $$
@@ -38098,8 +36864,7 @@ as $$
   select n.queue, null, 'note', to_jsonb(n) from rdq.cause_note n where n.queue = any (queues)
 $$;
 
-comment on function rdq._queue_state(text[]) is 'Returns what moves besides tasks: pauses and settings of lanes, open breakers, notes on causes.';
-
+-- Stores a row of _queue_state(). What this node has stays, except that a stop wins.
 create or replace function rdq._receive_state(kind text, content jsonb) returns void
 language sql
 as $$
@@ -38120,8 +36885,6 @@ as $$
   on conflict do nothing;
 $$;
 
-comment on function rdq._receive_state(text, jsonb) is 'Stores a row of _queue_state(). What this node has stays, except that a stop wins.';
-
 -- State: what operators have set on one node, and how another node takes it over.
 --
 -- Citus may give a routing key to any node at any time, and tells rdq nothing. So every node needs all queues, endpoints,
@@ -38131,6 +36894,7 @@ comment on function rdq._receive_state(text, jsonb) is 'Stores a row of _queue_s
 --
 -- Tokens are not copied, because to revoke one on its node must end it.
 
+-- Returns all that operators have set on this node, as rows for _adopt().
 create or replace function rdq._operator_state() returns table (kind text, queue text, lane text, content jsonb)
 language sql stable
 set intervalstyle = 'postgres'
@@ -38153,8 +36917,7 @@ as $$
   from rdq.grants g
 $$;
 
-comment on function rdq._operator_state() is 'Returns all that operators have set on this node, as rows for _adopt().';
-
+-- Stores a row of another node's _operator_state(), unless this node has its own, or lacks the queue or the role.
 create or replace function rdq._adopt(kind text, queue text, lane text, content jsonb) returns void
 language plpgsql
 set intervalstyle = 'postgres'
@@ -38208,17 +36971,14 @@ begin
 end
 $$;
 
-comment on function rdq._adopt(text, text, text, jsonb) is
-'Stores a row of another node''s _operator_state(), unless this node has its own, or lacks the queue or the role.';
-
+-- Returns what people have set for a lane, without a pause that has ended.
 create or replace function rdq._lane_state(own rdq.lane) returns jsonb
 language sql stable
 as $$
   select rdq._own_settings(own) - case when own.paused_until > statement_timestamp() then '{}' else '{paused_until,pause_reason}' end::text[]
 $$;
 
-comment on function rdq._lane_state(rdq.lane) is 'Returns what people have set for a lane, without a pause that has ended.';
-
+-- Returns the pauses and settings of the lanes that the caller may see. Unlike rdq.lanes, it does not look at other lanes.
 create or replace function rdq._lane_states() returns table (queue text, lane text, state jsonb)
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -38226,9 +36986,6 @@ set extra_float_digits = 1
 as $$
   select l.queue, l.lane, rdq._lane_state(l) from rdq.lane l where rdq._permitted(l.queue, (select rdq._queue_patterns('viewer')))
 $$;
-
-comment on function rdq._lane_states() is
-'Returns the pauses and settings of the lanes that the caller may see. Unlike rdq.lanes, it does not look at other lanes.';
 
 -- The older lists of dead letters, which have a parameter for each condition. They are released, so they keep working.
 
@@ -38645,6 +37402,7 @@ comment on function rdq.start_purge(text, text, text, text, text, text, timestam
 
 Does what `rdq.dlq_purge` does, with parameters for the options, and for the filter except `lane` and `message`.';
 
+-- Reads the options of a released call, with their defaults. Refuses (RD002) a key that is not known.
 create or replace function rdq._released_options(options jsonb, known text[]) returns jsonb
 language plpgsql stable
 as $$
@@ -38661,8 +37419,7 @@ begin
 end
 $$;
 
-comment on function rdq._released_options(jsonb, text[]) is 'Reads the options of a released call, with their defaults. Refuses (RD002) a key that is not known.';
-
+-- Gives a run the window that canary, fail_fast, halt_at and halt_min describe. Refuses (RD002) invalid ones.
 create or replace function rdq._with_released_guard(run rdq.run, options jsonb) returns rdq.run
 language plpgsql immutable
 as $$
@@ -38697,9 +37454,7 @@ begin
 end
 $$;
 
-comment on function rdq._with_released_guard(rdq.run, jsonb) is
-'Gives a run the window that canary, fail_fast, halt_at and halt_min describe. Refuses (RD002) invalid ones.';
-
+-- Refuses (RD004) another number of dead letters than the option expected, if that is given.
 create or replace function rdq._check_expected(matched bigint, options jsonb) returns void
 language plpgsql immutable
 as $$
@@ -38711,8 +37466,6 @@ begin
   end if;
 end
 $$;
-
-comment on function rdq._check_expected(bigint, jsonb) is 'Refuses (RD004) another number of dead letters than the option expected, if that is given.';
 
 -- The released calls that apply a verb in the caller's transaction, without a run. Each reads its own arguments, and then selects and
 -- acts as a run does.
@@ -39044,6 +37797,7 @@ are due, as in `rdq.retry_groups`.
 
 Errors: RD001, RD002, RD007.';
 
+-- Applies a verb to the oldest `most` of a selection, or to all, with a row of the audit for each queue and each `step` tasks.
 create or replace function rdq._at_once(
   run rdq.run, task_ids uuid[], entry jsonb, most bigint default null, step integer default 1000000000,
   out matched bigint, out done bigint, out skipped_why jsonb
@@ -39086,9 +37840,7 @@ begin
 end
 $$;
 
-comment on function rdq._at_once(rdq.run, uuid[], jsonb, bigint, integer) is
-'Applies a verb to the oldest `most` of a selection, or to all, with a row of the audit for each queue and each `step` tasks.';
-
+-- Does the work of the verbs with _many, but for redrive_many().
 create or replace function rdq._many_at_once(verb text, states jsonb, task_ids uuid[], dry_run boolean, reason text)
 returns table (done bigint, skipped bigint, skipped_why jsonb)
 language plpgsql
@@ -39115,8 +37867,7 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._many_at_once(text, jsonb, uuid[], boolean, text) is 'Does the work of the verbs with _many, but for redrive_many().';
-
+-- Applies a verb to the oldest tasks that match a filter, and counts the rest.
 create or replace function rdq._batch_at_once(verb text, action text, filter jsonb, options jsonb, status text default null)
 returns table (done bigint, remaining bigint, blocking bigint, groups jsonb)
 language plpgsql
@@ -39157,8 +37908,6 @@ exception when lock_not_available then
   perform rdq._refuse_busy('a task that matches, or its history');
 end
 $$;
-
-comment on function rdq._batch_at_once(text, text, jsonb, jsonb, text) is 'Applies a verb to the oldest tasks that match a filter, and counts the rest.';
 
 -- The released views and calls that show and steer a redrive or a purge.
 
@@ -39529,14 +38278,16 @@ comment on function rdq.my_access() is
 other roles count, and so do those that another capability includes. The owner of the schema has all, in `{*}`.
 Every capability may call it.';
 
+-- Returns the private functions that call a handler in SQL. They have only the rights of their caller, who must be able to
+-- execute them.
 create or replace function rdq._handler_functions() returns text[]
 language sql immutable
 return '{_check_handlers, _find_handler, _arguments_of, _plan_call, _misfit, _as_jsonb, _as_text, _call_handler, _pass_on_cancel,
   _payload_failure, _sql_failure, _sql_stack}'::text[];
 
-comment on function rdq._handler_functions() is
-'Returns the private functions that call a handler in SQL. They have only the rights of their caller, who must be able to execute them.';
-
+-- Defines the capabilities: which others each includes, and which functions and views it adds. `upkeep` is what
+-- workers, operators and servers have in common. A viewer has `_word_characters` because the `fingerprint` of 0.2.0 calls
+-- it with the caller's rights, and such a call may be under way during an upgrade.
 create or replace function rdq._capabilities()
 returns table (capability text, includes text[], names text[])
 language sql immutable
@@ -39546,7 +38297,7 @@ as $$
       '{version, revision, my_access, uuid_v7, submit, submit_many, submit_row, hand_over, hand_over_many, max_payload_bytes,
         withdraw, guard, _check_name, _is_name}'::text[] || rdq._handler_functions()),
     ('worker', '{worker, upkeep}',
-      '{version, revision, my_access, exchange, claim, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
+      '{version, revision, my_access, exchange, claim, claim_ahead, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
         upkeep, is_idle, wake_workers, unless_locked, is_edited, refused_queues, hand_back,
         policies, callbacks, callbacks_by_protocol, runner_seen, runner_gone, abandon_claim, redelivery, source_seen, take_in, origins, sent, settle,
         sent_to, source_findings, source_problem, hold_back, unread, unread_behind, sighted, settle_read,
@@ -39583,11 +38334,7 @@ as $$
       end_session, session_has_ended, known_tasks, known_redrive}')
 $$;
 
-comment on function rdq._capabilities() is
-'Defines the capabilities: which others each includes, and which functions and views it adds. `upkeep` is what
-workers, operators and servers have in common. A viewer has `_word_characters` because the `fingerprint` of 0.2.0 calls
-it with the caller''s rights, and such a call may be under way during an upgrade.';
-
+-- Returns every function and view that a capability gives, or null if there is no such capability.
 create or replace function rdq._capability_names(capability text) returns text[]
 language sql immutable
 as $$
@@ -39598,9 +38345,7 @@ as $$
   where wanted.capability = _capability_names.capability collate "C"
 $$;
 
-comment on function rdq._capability_names(text) is
-'Returns every function and view that a capability gives, or null if there is no such capability.';
-
+-- Gives a role the privileges of a capability.
 create or replace function rdq._grant(role text, capability text) returns void
 language plpgsql
 as $$
@@ -39627,14 +38372,12 @@ begin
 end
 $$;
 
-comment on function rdq._grant(text, text) is 'Gives a role the privileges of a capability.';
-
+-- Returns the role with this name, or null if there is none.
 create or replace function rdq._role(name text) returns regrole
 language sql stable strict
 return to_regrole(quote_ident(name));
 
-comment on function rdq._role(text) is 'Returns the role with this name, or null if there is none.';
-
+-- Deletes the grants and tokens of roles that have been dropped.
 create or replace function rdq._forget_lost_roles() returns void
 language plpgsql
 as $$
@@ -39650,8 +38393,8 @@ begin
 end
 $$;
 
-comment on function rdq._forget_lost_roles() is 'Deletes the grants and tokens of roles that have been dropped.';
-
+-- Returns what PUBLIC may use in the schema: normally nothing, but every function after a restore without
+-- privileges.
 create or replace function rdq._open_to_public() returns setof text
 language sql stable
 as $$
@@ -39665,10 +38408,7 @@ as $$
     and has_table_privilege('public', c.oid, 'select,insert,update,delete,truncate')
 $$;
 
-comment on function rdq._open_to_public() is
-'Returns what PUBLIC may use in the schema: normally nothing, but every function after a restore without
-privileges.';
-
+-- Refuses (RD002, RD003) an unknown capability or role.
 create or replace function rdq._check_access(role text, capability text) returns void
 language plpgsql stable
 as $$
@@ -39687,8 +38427,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_access(text, text) is 'Refuses (RD002, RD003) an unknown capability or role.';
-
+-- Refuses (RD003) an unknown role.
 create or replace function rdq._check_role(role text) returns void
 language plpgsql stable
 as $$
@@ -39701,8 +38440,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_role(text) is 'Refuses (RD003) an unknown role.';
-
+-- Refuses (RD007) a caller that does not have the capability in every queue.
 create or replace function rdq._require_all_queues(capability text) returns void
 language plpgsql stable
 as $$
@@ -39715,8 +38453,27 @@ begin
 end
 $$;
 
-comment on function rdq._require_all_queues(text) is
-'Refuses (RD007) a caller that does not have the capability in every queue.';
+-- Uncomment: clears the comments that the database has on today's private functions.
+--
+-- A private function is explained above its source. Up to 0.5.0 it had a comment in the database, and prune.sql writes one
+-- when it retires a function, which a later version may bring back. Replacing a function keeps its comment.
+
+do $$
+declare
+  signature regprocedure;
+begin
+  for signature in
+    select p.oid
+    from pg_proc p
+    where p.pronamespace = 'rdq'::regnamespace and left(p.proname, 1) = '_'
+      -- Written by this transaction or one of its savepoints, so it is not retired.
+      and age(p.xmin) <= age(pg_current_xact_id()::xid)
+      and obj_description(p.oid, 'pg_proc') is not null
+  loop
+    execute format('comment on routine %s is null', signature);
+  end loop;
+end
+$$;
 
 -- Prune: removes the private functions that this version no longer has.
 --
