@@ -81,11 +81,11 @@ from rdq_runner.database.session_loop import Loop, Wakeup
 from rdq_runner.database.sessions import Database, Session
 from rdq_runner.execution import signals
 from rdq_runner.execution.functions import FunctionExecutor
+from rdq_runner.handlers import Handlers, after_hooks
 from rdq_runner.monitoring.health import Health
 from rdq_runner.monitoring.monitor import Monitor
 from rdq_runner.monitoring.registry import Entry
 from rdq_runner.tasks.executors import Routes
-from rdq_runner.tasks.handlers import Handlers, after_hooks
 from rdq_runner.tasks.leases import Lease, Leases
 from rdq_runner.tasks.outcomes import Failure, Outcome, Release
 from rdq_runner.tasks.running import tell_children
@@ -291,6 +291,7 @@ class Runner:
             longest_wait=tuning.longest_wait_seconds,
             finish=self._finish,
             gave_back=self._gave_back,
+            give_up=self._give_up,
         )
 
         # What others see of the runner.
@@ -541,6 +542,11 @@ class Runner:
     def _gave_back(self, were_overdue: bool) -> None:
         if were_overdue:
             self._ahead.misjudged()
+            say(
+                logging.INFO,
+                "claiming ahead pauses",
+                seconds=self._database.tuning.misjudged_seconds,
+            )
         self._wake_reports()
         self._schedule.freed()
 

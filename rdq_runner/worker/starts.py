@@ -13,6 +13,7 @@ import logging
 import threading
 import time
 from collections.abc import Callable, Iterable, Sequence
+from contextvars import Context
 from itertools import groupby
 from operator import attrgetter
 from typing import Final
@@ -38,6 +39,7 @@ class Starts:
     :param finish: takes the outcome of a task that is handed back without an attempt.
     :param gave_back: called after waiting tasks were given back, with whether they had waited for
         too long.
+    :param give_up: called with the error if a waiting task cannot be handed to its executor.
     """
 
     def __init__(
@@ -51,6 +53,7 @@ class Starts:
         longest_wait: float,
         finish: Finish,
         gave_back: Callable[[bool], None],
+        give_up: Callable[[BaseException], None],
     ) -> None:
         self._routes = routes
         self._limits = limits
@@ -60,6 +63,7 @@ class Starts:
         self._longest_wait = longest_wait
         self._finish = finish
         self._gave_back = gave_back
+        self._give_up = give_up
         self._starting = threading.Lock()
         self._planned: set[asyncio.AbstractEventLoop] = set()
         """The event loops that will start waiting tasks after their current round."""
@@ -117,7 +121,8 @@ class Starts:
         # Many attempts end in one round of an event loop. It is cheaper to replace them together.
         if loop not in self._planned:
             self._planned.add(loop)
-            loop.call_soon(self._after_round, loop)
+            # Not with the variables of the handler that has just ended.
+            loop.call_soon(self._after_round, loop, context=Context())
 
     def paused(self, queue: str) -> None:
         """Give back the waiting tasks of a queue, also those of a claim that is on its way."""
@@ -148,6 +153,9 @@ class Starts:
                 starting = leases.fill(self._slots, self._may_start)
                 for run, group in groupby(starting, _RUN):
                     self._run(run, [*group])
+            except Exception as error:  # or their leases would be renewed for ever
+                self._give_up(error)
+                return
             finally:
                 self._starting.release()
             if not starting:

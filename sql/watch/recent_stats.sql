@@ -55,12 +55,12 @@ begin
     ),
     c.dead,
     moment - least(d.due_at, laned.due_at), moment - c.oldest_dead_at, c.counted_at, recount,
-    l.in_flight + case
+    l.slots + case
       -- A lane that is full or stopped has no turn.
       when m.paused_at is null and coalesce(
         (select w.due_at from rdq.due w where w.queue = c.queue and w.lane_id is null and w.due_at between m.due_from and soon order by w.due_at limit 1),
         (select t.at from rdq.turn t where t.queue = c.queue and t.at between m.turns_from and soon order by t.at limit 1)
-      ) is not null then least(greatest(c.due, 1), l.in_flight + 1)
+      ) is not null then least(greatest(c.due, 1), l.slots + 1)
       when l.in_flight > 0 then 0
       -- An intake has to settle them.
       when c.sent > 0 then 1
@@ -91,9 +91,16 @@ begin
     limit 1
   ) laned on true
   cross join lateral (
-    select count(*) as in_flight, count(*) filter (where l.expires_at <= moment) as expired
-    from rdq.lease l
-    where l.queue = c.queue and l.expires_at >= m.expires_from and l.expires_at < rdq._sent_from()
+    select
+      coalesce(sum(w.in_flight), 0)::bigint as in_flight, coalesce(sum(w.expired), 0)::bigint as expired,
+      -- What a worker has claimed ahead takes no slot.
+      coalesce(sum(least(w.in_flight, (select r.concurrency from rdq.runner r where r.runner = w.runner and r.concurrency > 0))), 0)::bigint as slots
+    from (
+      select l.runner, count(*) as in_flight, count(*) filter (where l.expires_at <= moment) as expired
+      from rdq.lease l
+      where l.queue = c.queue and l.expires_at >= m.expires_from and l.expires_at < rdq._sent_from()
+      group by l.runner
+    ) w
   ) l;
 end
 $$;
@@ -104,11 +111,12 @@ comment on function rdq.recent_queue_stats() is
 `recount_due` is true if it is time to call `rdq.refresh_queue_stats`.
 
 `demand` is for autoscalers: how many slots of workers the queue can use. It counts the tasks in flight, also those
-whose lease has expired. If a task may start within a minute, it adds the due tasks, but at most one more than are in
-flight, because a limit may hold the others back. It is at least 1 while a deadline has passed, a bulk redrive is
+whose lease has expired, but no more for a worker than its `concurrency`. If a task may start within a minute, it adds the due tasks, but
+at most one more than that count, because a limit may hold the others back. It is at least 1 while a deadline has passed, a bulk redrive is
 running or a probe of recovery is due, since these need `rdq.tick`. Tasks that are back at their broker need one slot together, and their part of
 `in_flight` comes from the last count.';
 
+-- Tells whether a probe of a queue is due, or recovery has yet to learn of an outcome or a death.
 create or replace function rdq._recovery_needs_tick(queue text) returns boolean
 language plpgsql stable
 -- Runs with the settings of recent_queue_stats().
@@ -128,8 +136,6 @@ begin
   );
 end
 $$;
-
-comment on function rdq._recovery_needs_tick(text) is 'Tells whether a probe of a queue is due, or recovery has yet to learn of an outcome or a death.';
 
 create or replace function rdq.queue_overview()
 returns table (
@@ -212,6 +218,7 @@ comment on function rdq.queue_health(boolean) is
   1,001. It compares with up to 1,000 successes of the queue. If fewer than five are of that handler, an attempt must also have
   run for a day, and for the queue''s `handler_timeout`.';
 
+-- Counts the dead letters of a queue that were cancelled and the others, and finds the oldest of these.
 create or replace function rdq._count_dead(queue text, out failed bigint, out cancelled bigint, out oldest_failed_at timestamptz)
 language plpgsql stable
 -- Runs with the settings of its callers.
@@ -229,8 +236,7 @@ begin
 end
 $$;
 
-comment on function rdq._count_dead(text) is 'Counts the dead letters of a queue that were cancelled and the others, and finds the oldest of these.';
-
+-- Looks at so many dead letters of a queue from a time on, the oldest first, and returns those that were not cancelled.
 create or replace function rdq._failed_since(queue text, since timestamptz, looks integer) returns table (dead_at timestamptz)
 language sql stable
 -- Inlined. Reads dead_by_queue. The condition on the queue is not an equality, because dead_by_time would have the order too.
@@ -245,9 +251,6 @@ as $$
   ) d
   where d.reason <> 'CANCELLED'
 $$;
-
-comment on function rdq._failed_since(text, timestamptz, integer) is
-'Looks at so many dead letters of a queue from a time on, the oldest first, and returns those that were not cancelled.';
 
 create or replace function rdq.refresh_queue_stats() returns void
 language plpgsql security definer
@@ -295,6 +298,7 @@ comment on function rdq.refresh_queue_stats() is
 or if the last count is recent: a count that took one second is good for 100 seconds. If counting is quick,
 nothing is stored. Errors: RD007.';
 
+-- Returns the last count, or null if there is none or it has expired.
 create or replace function rdq._stored_count() returns rdq.queue_count
 language plpgsql stable
 as $$
@@ -308,11 +312,7 @@ begin
 end
 $$;
 
-comment on function rdq._stored_count() is 'Returns the last count, or null if there is none or it has expired.';
-
+-- Returns from which duration on counting the tasks is so slow that the result is stored.
 create or replace function rdq._slow_count() returns interval
 language sql immutable
 return interval '20 milliseconds';
-
-comment on function rdq._slow_count() is
-'Returns from which duration on counting the tasks is so slow that the result is stored.';
