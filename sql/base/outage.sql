@@ -73,6 +73,8 @@ begin
     -- A timeout or a lost connection. psycopg has a subclass for each error that the server has sent.
     or own ~ '[Tt]imed?[Oo]ut|[Dd]eadlineExceeded|Connect(?!or)|Disconnected|Socket|BrokenPipe|RemoteProtocol|Client(OS|Payload)|Chunked'
     or name in (
+      -- Go's HTTP client says this if the server hangs up while the request is being written.
+      'net.ErrClosed',
       'httpx.ReadError', 'httpx.WriteError', 'io.EOF', 'io.ErrUnexpectedEOF', 'java.io.EOFException', 'psycopg.OperationalError',
       'psycopg2.OperationalError'
     )

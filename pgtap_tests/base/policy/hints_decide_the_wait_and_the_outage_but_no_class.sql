@@ -1,5 +1,5 @@
 begin;
-select plan(43);
+select plan(44);
 
 select is(rdq._hints_at_outage(v.hints::jsonb), v.is_outage, v.hints)
 from (
@@ -9,6 +9,7 @@ from (
     (true, '[{"status": 422}, {"status": 429}]'), (false, '[{"status": 400, "codes": ["invalid_timeout"]}]'),
     (true, '[{"codes": ["e3q8", "08006"]}]'), (true, '[{"codes": ["53300"]}]'), (true, '[{"codes": ["28P01"]}]'),
     (false, '[{"codes": ["23505"]}]'), (false, '[{"codes": ["40001"]}]'), (false, '[{"codes": ["53400"]}]'),
+    (true, '[{"codes": ["net.ErrClosed"]}]'),
     (true, '[{"codes": ["ECONNABORTED"]}]'), (true, '[{"codes": ["ENOSPC"]}]'), (false, '[{"codes": ["ENOENT"]}]'),
     (true, '[{"codes": ["SQLITE_READONLY"]}]'), (false, '[{"codes": ["SQLITE_CONSTRAINT"]}]'), (false, '[{"codes": ["CART_FULL"]}]'),
     (true, '[{"codes": ["ssl.SSLCertVerificationError"]}]'), (false, '[{"codes": ["shop.GiftCertificateError"]}]'),
