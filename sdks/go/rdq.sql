@@ -28,7 +28,7 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.19', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.20', 'dev', '-1.') || '.0', '.')::integer[]
   then
     set local rdq.upgrade_tables = '{}';
     set local rdq.upgrade_functions = on;
@@ -2094,7 +2094,7 @@ $$;
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.19';
+return '0.2.20';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
@@ -3643,6 +3643,8 @@ begin
     -- A timeout or a lost connection. psycopg has a subclass for each error that the server has sent.
     or own ~ '[Tt]imed?[Oo]ut|[Dd]eadlineExceeded|Connect(?!or)|Disconnected|Socket|BrokenPipe|RemoteProtocol|Client(OS|Payload)|Chunked'
     or name in (
+      -- Go's HTTP client says this if the server hangs up while the request is being written.
+      'net.ErrClosed',
       'httpx.ReadError', 'httpx.WriteError', 'io.EOF', 'io.ErrUnexpectedEOF', 'java.io.EOFException', 'psycopg.OperationalError',
       'psycopg2.OperationalError'
     )
