@@ -11,6 +11,8 @@ The guards of the SDKs have the same rules and the same header.
 """
 
 import json
+import logging
+import re
 from typing import Final
 from uuid import UUID
 
@@ -19,12 +21,16 @@ from rdq_runner.tasks.names import check_name
 from rdq_runner.tasks.outcomes import Failure
 from rdq_runner.tasks.running import current_task, is_child_of_runner, possible_tasks
 from rdq_runner.tasks.task import Task
+from rdq_runner.text.logs import Rarely, say
 
 HANDED_BY: Final = "rdq-handed-by"
 """The header that lists each ``queue/handler`` whose guard has led to a task."""
 
 POOL_SECONDS: Final = 30.0
 """How long a failed call waits for a pool without a limit. Its callers may hold the whole pool."""
+
+_UUID_DIGITS: Final = re.compile("[0-9a-f]{32}")
+_rarely: Final = Rarely()
 
 
 def check_route(queue: str, handler: str) -> None:
@@ -39,6 +45,13 @@ class GuardedWork(Submission):
     def __init__(self, queue: str, handler: str, payload: Payload, options: TaskOptions) -> None:
         check_route(queue, handler)
         super().__init__(queue, as_text("handler", handler), payload, options)
+        task_id = self._fields["task_id"]
+        self._id_digits = task_id and task_id.strip("{}").replace("-", "").lower()
+        # No error, because the application works for as long as its calls succeed.
+        is_wrong = task_id is not None and not _UUID_DIGITS.fullmatch(self._id_digits)
+        if is_wrong and _rarely.allows((queue, handler)):
+            hint = "a failed call cannot be stored; derive a UUID from your id with uuid.uuid5"
+            say(logging.WARNING, "task_id is not a UUID", queue=queue, handler=handler, hint=hint)
 
     def belongs_to_attempt(self) -> bool:
         """Whether a failure is that of an attempt in this process."""
@@ -64,9 +77,8 @@ class GuardedWork(Submission):
             self._fields["headers"] = {**(self._fields["headers"] or {}), HANDED_BY: routes}
 
     def _is_work_of(self, task: Task) -> bool:
-        own_id = (self._fields["task_id"] or "").strip("{}").replace("-", "").lower()
         is_same_place = self.queue == task.queue and self._fields["lane"] in (None, task.lane)
-        return own_id == task.id.hex or (
+        return self._id_digits == task.id.hex or (
             self.handler == task.handler
             and (is_same_place or task.redrive_count > 0)  # a redrive may have moved it
             and _is_same_payload(self._fields["payload"], task.payload)

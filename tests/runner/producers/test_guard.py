@@ -8,6 +8,7 @@ import traceback
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import Any
+from uuid import UUID, uuid4
 
 import psycopg
 import pytest
@@ -423,3 +424,27 @@ def test_a_wrong_name_is_refused_at_once_without_a_connection(names: tuple[Any, 
     for decorator in (guarded, guarded_async):
         with pytest.raises(ValueError, match="is not the name of a"):
             decorator(opener, *names, task=payload)
+
+
+@pytest.mark.parametrize(
+    "task_id",
+    [
+        *("1700000-0", 17, "", "orders-3-42", "g" * 32),
+        *(UUID(int=7), UUID(int=7).hex, f"{{{UUID(int=10)}}}".upper()),
+    ],
+)
+def test_a_call_that_succeeds_warns_once_of_an_id_that_the_database_would_reject(
+    task_id: Any, db: psycopg.Connection[Any], caplog: pytest.LogCaptureFixture
+) -> None:
+    try:
+        is_rejected = not db.execute("select %s::uuid", [str(task_id)])
+    except psycopg.DataError:
+        is_rejected = True
+    handler, calls = uuid4().hex, []
+    for call in range(2):
+        with guard(NOWHERE, "payments", handler, "x", task_id=task_id):
+            calls.append(call)
+    assert calls == [0, 1]
+    assert [record.rdq_event for record in caplog.records] == [
+        "task_id is not a UUID"
+    ] * is_rejected
