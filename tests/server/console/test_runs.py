@@ -84,7 +84,9 @@ def test_a_page_offers_the_controls_that_sql_names(console: Api) -> None:
     assert 'method="post"' not in visitor(console, "viewer").get(path).text.partition("<main")[2]
     incident.halt()
     check("resume")
-    assert f"It has halted: {incident.runs('state_reason')[0][0]}" in words(ada.get(path))
+    [(reason,)] = incident.runs("state_reason")
+    assert f"It has halted: {reason}" in words(ada.get(path))
+    assert words(ada.get(path)).count(reason) == 1
     page = send(ada, ada.get(path), "Cancel the redrive")
     check("send_again")
     assert "Redrive 10 dead letters?" in words(ada.get(link(page, "Redrive the 10")))
