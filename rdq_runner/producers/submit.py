@@ -393,7 +393,8 @@ def _for_json(models: list[object] | None, value: object) -> object:
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
     raise TypeError(
-        f"the payload contains a {type(value).__name__}, which is not JSON serializable"
+        f"the payload contains a value of type {type(value).__name__},"
+        " which is not JSON serializable"
     )
 
 

@@ -383,7 +383,8 @@ class Claims(Loop):
         for lease in leases:
             name = lease.claim.handler
             if self._unroutable.allows(name):
-                say(logging.WARNING, "no such handler in this runner", **lease.labels)
+                hint = "its tasks wait for a runner that has it; check its spelling and --handlers"
+                say(logging.WARNING, "no such handler in this runner", **lease.labels, hint=hint)
             self._finish(lease, for_another_runner(f"no handler {name!r} in this runner"))
 
 

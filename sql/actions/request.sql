@@ -80,7 +80,7 @@ begin
   if criteria = '{}' and task_ids is null then
     raise sqlstate 'RD002' using
       message = 'the filter is empty',
-      hint = 'Give at least one condition, such as the queue. since => ''-infinity'' matches everything.';
+      hint = 'Give at least one condition, such as the queue, or task_ids that are not null. since => ''-infinity'' matches everything.';
   elsif rdq._is_shortened(criteria ->> 'fingerprint') then
     raise sqlstate 'RD002' using
       message = format('fingerprint is shortened: %s', criteria ->> 'fingerprint'),

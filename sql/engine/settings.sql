@@ -74,7 +74,11 @@ begin
   if unknown is not null then
     raise sqlstate 'RD002' using
       message = format('setting "%s" does not exist', left(unknown, 60)),
-      hint = 'The settings are: ' || (select string_agg(r.key, ', ' order by r.key) from rdq._setting_rules() r) || '.';
+      hint = concat(
+        -- A lane's own settings have no prefix, so people leave it out here too.
+        case when rdq._default_settings() ? ('lane_' || unknown) then format('Did you mean lane_%s? ', unknown) end,
+        'The settings are: ', (select string_agg(r.key, ', ' order by r.key) from rdq._setting_rules() r), '.'
+      );
   end if;
   return (
     select coalesce(jsonb_object_agg(r.key, rdq._checked_setting(r.key, r.kind, given.value, r.minimum, r.maximum)), '{}')

@@ -67,7 +67,7 @@ begin
     end if;
     empty_claims := 0;
     if outcome = 'UNROUTABLE' and handler <> all (warned) then
-      raise warning 'rdq: tasks of handler "%" are released for a minute: %', handler, failure ->> 'message';
+      raise warning 'rdq: a task of handler "%" is released for a minute: %', handler, failure ->> 'message';
       warned := warned || handler;
     end if;
     exit when failure ->> 'type' = 'sql.57014';

@@ -32,6 +32,7 @@ def test_a_missing_handler_is_logged_once_and_not_for_every_task(queue: Queue, r
     runner.stop()
     said = [line for line in runner.events if line["event"] == "no such handler in this runner"]
     assert len(said) == 1
+    assert "--handlers" in said[0]["hint"]
 
 
 def test_a_runner_reclaims_tasks_that_it_has_no_handler_for(queue: Queue, start: Start) -> None:

@@ -56,6 +56,7 @@ def test_unusual_defaults_of_the_database_change_nothing(rdq: Rdq, db: Connectio
 @pytest.mark.parametrize(
     ("settings", "exits", "complaint"),
     [
+        (["per_second=2"], 1, "Hint: Did you mean lane_per_second? The settings are:"),
         (["max_atempts=3"], 1, 'setting "max_atempts" does not exist\nHint: The settings are:'),
         (["max_attempts=0"], 1, "max_attempts is a whole number from 1 to 10000"),
         (["max_attempts=1e999"], 1, "max_attempts is not valid"),
