@@ -1,9 +1,9 @@
 """Keeps the tasks that Celery gives up on, with their tracebacks, whatever its broker is::
 
     app = Celery("shop", task_cls="rdq_brokers.celery:Task")
-    handlers = rdq_brokers.celery.handlers(app)  # for `rdq-runner run`, which runs redrives
 
 The settings `rdq_dsn` (or else RDQ_DSN) and `rdq_queue` (or else "celery") say where they go.
+`handlers` lets `rdq-runner run` redrive them.
 """
 
 import logging
@@ -214,6 +214,7 @@ def handlers(app: celery.Celery) -> rdq_runner.Handlers:
     """Return a handler for each task of the app, which runs it in the runner as a worker would.
 
     So a slow start has real outcomes. The result is stored, and the rest of a chain goes to Celery.
+    Call this when the app has all its tasks and settings, best in a module of its own.
     """
     setup = WorkerSetup(app)
 
