@@ -32,6 +32,14 @@ def test_a_handler_gets_its_lane_and_a_breaker_with_the_stated_defaults(
         assert db.execute(is_so, [key, default]).fetchall() == [(True,)], key
 
 
+def test_removing_the_rate_keeps_the_other_settings_of_the_lane(database: str) -> None:
+    *story, remove = "\n".join(blocks(PAGE, "sql", "When a dependency is down")).splitlines()
+    limit = """select rdq.set_lane('payments', 'charge', '{"max_running": 3}');"""
+    show = "select max_running, per_second from rdq.lanes;"
+    rows = paste(database, "\n".join(["\\a", "\\t", *story, limit, remove, show]))
+    assert rows.splitlines()[-1] == "3|"
+
+
 def test_a_claim_serves_the_flooding_tenant_and_the_other(database: str) -> None:
     assert {"acme", "globex"} <= {*follow("When one tenant floods", database)}
 
