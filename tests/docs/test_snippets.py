@@ -97,12 +97,12 @@ def test_the_guide_to_producers_runs(database: str, db: Connection) -> None:
     def charge(_: object) -> None:
         raise ValueError("no such card")
 
-    message = SimpleNamespace(value=b"{}", id=UUID(int=1), acknowledge=list)
+    message = SimpleNamespace(value=b"{}", id="1700000000000-0", acknowledge=list)
     with psycopg.connect(database) as connection:
         names: dict[str, Any] = {
             "dsn": database,
             "connection": connection,
-            "consumer": [message],
+            "consumer": [message, message],
             "charge": charge,
             "order": {"order": 42},
             "guard": guard,
