@@ -67,7 +67,7 @@ def test_the_command_lines_of_a_page_are_valid(
 def test_the_guide_to_handlers_runs(database: str, db: Connection) -> None:
     # The call without redirects, the function and the hook are run in tests/runner.
     shown = blocks("docs/guides/handlers.md", "python")
-    module, _, typed, _, transactional, poll, _, embedded, lifespan = shown
+    module, _, typed, producer, _, _, transactional, poll, _, embedded, lifespan = shown
     db.execute("select rdq.create_queue('payments'), rdq.create_queue('mails')")
     db.execute("create table ledger (id integer)")
     for handler in ("charge", "book", "poll"):
@@ -78,8 +78,7 @@ def test_the_guide_to_handlers_runs(database: str, db: Connection) -> None:
         wait_until(lambda: db.execute(done).rowcount == 3)
 
     names = {"connection": db, "dsn": database, "serve": serve, "report_is_ready": bool}
-    names["bank_is_closed"] = bool
-    exec(module + typed + transactional + poll + embedded + lifespan, names)
+    exec(module + typed + producer + transactional + poll + embedded + lifespan, names)
     with TestClient(names["app"]) as client:
         assert client.app_state["runner"].error is None
     assert db.execute("select id from ledger").fetchall() == [(42,)]

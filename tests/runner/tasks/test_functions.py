@@ -67,7 +67,7 @@ def test_the_function_of_the_guide_outlasts_an_outage_and_is_mended_by_a_patch(r
     rdq.create_queue("payments", recover=True, max_attempts=1)
     handlers = Handlers()
     names = {"handlers": handlers, "dsn": rdq.dsn, "bank": bank, "connection": rdq.connection}
-    exec(*blocks("docs/guides/handlers.md", "python", "Plain functions"), names)
+    exec("".join(blocks("docs/guides/handlers.md", "python", "Plain functions")), names)
     work_off(rdq, handlers, 2)
     assert [rdq.status(task.id) for task in rdq.submitted()] == ["DEAD"] * 3
     bank.is_down = False
