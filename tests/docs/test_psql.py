@@ -24,6 +24,10 @@ SHOP = """
       jsonb_build_object('email', case when id not between 351 and 500 then email end))))
     from orders
     """
+ANOTHER_CAUSE = """
+    select rdq.submit('payments', 'refund', jsonb_build_object('order', id))
+    from (values (1), (400)) closed_and_open (id)
+    """
 OUTAGE = """
     select rdq.create_queue('webhooks', '{"recover": {"every": "1 hour"}, "max_attempts": 1}');
     select rdq.submit('webhooks', 'send', 'x', lane => 'globex') from generate_series(1, 12);
@@ -43,6 +47,11 @@ def charge(task):
     order = task.json()
     if order["currency"] != "NOK" or "email" not in order["customer"]:
         raise Refused("the bank says 422")
+
+
+@handlers.handler("refund")
+def refund(task):
+    raise Permanent("nothing was paid")
 
 
 @pytest.fixture
@@ -69,8 +78,12 @@ def test_the_incident_goes_as_the_page_tells(db, database, role, tmp_path, monke
             if language == "text":
                 assert text in answer
                 continue
+            if "patches =>" in text:
+                db.execute(ANOTHER_CAUSE)
+                wait_until(lambda: not db.execute(live).fetchall())
             if "rdq.recoveries" in text:
-                assert db.execute("table rdq.causes").fetchall() == []
+                left = db.execute("select handler, failing, dead from rdq.causes").fetchall()
+                assert left == [("refund", 0, 2)]
                 db.execute(OUTAGE)
                 wait_until(
                     lambda: db.execute("select from rdq.tick(), rdq.recoveries()").fetchall()
