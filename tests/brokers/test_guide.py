@@ -151,7 +151,8 @@ def test_hand_written_letters_are_three_causes_and_return_in_order(
     assert sorted(record.value() for record in returned) == sorted([*map(binary, range(36))] * 2)
     places = "select headers ->> 'group', (headers ->> 'offset')::int from rdq.task order by 2"
     assert db.execute(places).fetchall() == [(topic, n // 2) for n in range(36)]
-    assert db.execute(blocks(GUIDE, "sql")[0]).fetchall() == [("DEAD",)] * 36
+    take_back = blocks(GUIDE, "sql")[0].replace("invoices", "orders")
+    assert db.execute(take_back).fetchall() == [("DEAD",)] * 36
 
 
 def test_the_guide_takes_letters_from_rabbitmq_and_sends_them_back(
@@ -191,6 +192,7 @@ def test_the_guide_takes_letters_from_rabbitmq_and_sends_them_back(
             assert [m.body for m in consumed(driver, 3)] == [b"invoice %d" % n for n in range(3)]
             watching.result()
         assert db.execute(counted, ["SUCCEEDED"]).rowcount == 3
+        assert db.execute(blocks(GUIDE, "sql")[0]).fetchall() == [("DEAD",)] * 3
         shell(*recover)
         shell(*check_again)
 
