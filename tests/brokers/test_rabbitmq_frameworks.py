@@ -7,6 +7,7 @@ import subprocess
 import sys
 from contextlib import ExitStack, closing
 from pathlib import Path
+from types import ModuleType
 
 import celery
 import psycopg
@@ -161,10 +162,13 @@ def test_the_task_base_requeues_while_the_database_is_down_and_spares_the_exchan
         assert driver.waiting(driver.dlq) == 0
 
 
-def test_the_guides_app_has_a_handler_for_its_task():
-    [snippet] = blocks("docs/guides/celery.md", "python")
-    names = {"__name__": "shop"}
-    exec(snippet, names)
+def test_the_guides_app_has_a_handler_for_its_task(monkeypatch):
+    app, handlers = blocks("docs/guides/celery.md", "python")
+    shop = ModuleType("shop")
+    monkeypatch.setitem(sys.modules, "shop", shop)
+    exec(app, vars(shop))
+    names = {"__name__": "shop_handlers"}
+    exec(handlers, names)
     assert "shop.charge" in list(names["handlers"])
 
 
