@@ -33,7 +33,7 @@ def typed(line: str, folder: Path, **variables: str) -> str:
 
 def test_the_guide_passes_on_an_embedded_server_whatever_rdq_dsn_says(tmp_path: Path) -> None:
     write_files(PAGE, SECTION, tmp_path)
-    assert "3 passed" in typed("pytest -W error", tmp_path, RDQ_DSN="host=/production")
+    assert "4 passed" in typed("python -m pytest -W error", tmp_path, RDQ_DSN="host=/production")
 
 
 def test_the_guide_passes_with_xdist_on_a_given_server_and_leaves_no_database(
@@ -45,7 +45,7 @@ def test_the_guide_passes_with_xdist_on_a_given_server_and_leaves_no_database(
     server.execute(f"create role {role} createdb")
     dsn = make_conninfo(server_dsn, options=f"-c role={role}")
     try:
-        assert "3 passed" in typed("pytest -n 2", tmp_path, RDQ_TEST_DSN=dsn)
+        assert "4 passed" in typed("pytest -n 2", tmp_path, RDQ_TEST_DSN=dsn)
         typed("python check.py", tmp_path, RDQ_TEST_DSN=dsn)
     finally:
         server.execute(f"drop role {role}")  # fails if it still owns a database

@@ -25,16 +25,6 @@ from tests.support.queues import Queue
 from tests.support.runners import RunnerProcess, Start
 from tests.support.waiting import LONGEST_SECONDS, wait_until
 
-PRINTING_PROVIDER = """
-from opentelemetry import trace
-from opentelemetry.sdk.trace import TracerProvider
-from opentelemetry.sdk.trace.export import BatchSpanProcessor, ConsoleSpanExporter
-
-provider = TracerProvider()
-provider.add_span_processor(BatchSpanProcessor(ConsoleSpanExporter()))
-trace.set_tracer_provider(provider)
-"""
-
 TRACE_ID = "4bf92f3577b34da6a3ce929d0e0e4736"
 FOREIGN = {"TraceParent": f"00-{TRACE_ID}-00f067aa0ba902b7-01"}
 
@@ -193,7 +183,7 @@ def test_the_guide_exports_spans_from_a_runner_and_from_its_child(
 ) -> None:
     monkeypatch.setenv("OTEL_BSP_SCHEDULE_DELAY", "50")
     isolated = 'handlers.handler("isolated", isolation="process")(charge)'
-    module = [PRINTING_PROVIDER, *blocks("docs/guides/testing.md", "python", "Tracing"), isolated]
+    module = [*blocks("docs/guides/testing.md", "python", "Tracing"), isolated]
     (tmp_path / "shop.py").write_text("\n".join(module))
     for handler in ("charge", "isolated"):
         submit(queue.db, "q", handler, {"order": 42}, headers=FOREIGN)
