@@ -18,7 +18,8 @@ from tools.postgres import Server
 from tools.testbed import chosen_binaries
 
 PAGE = "docs/recipes/database-webhooks.md"
-CREATE, KEEP_ORDER, RENAME, ENABLE = blocks(PAGE, "sql")
+CREATE, KEEP_ORDER, ENABLE = blocks(PAGE, "sql")
+RENAME = "alter trigger _webhook on orders rename to webhook;"
 TIDY = """
 create function tidy() returns trigger language plpgsql
 as $$ begin update orders set currency = 'EUR' where {}; return null; end $$;
@@ -82,7 +83,7 @@ def test_changes_outlast_an_outage_and_a_wrong_one_is_patched(database, db, role
 def test_the_trigger_outlasts_an_upgrade_and_stops_an_uninstall(database, db, tmp_path):
     paste(database, CREATE)
     Shell(database, tmp_path).type("rdq-runner migrate --reload")
-    with pytest.raises(psycopg.errors.DependentObjectsStillExist, match="trigger webhook on"):
+    with pytest.raises(psycopg.errors.DependentObjectsStillExist, match="trigger _webhook on"):
         uninstall(database)
     db.execute("delete from orders")
     assert db.execute("select from rdq.tasks").rowcount == 2
@@ -133,8 +134,8 @@ def test_a_webhook_has_what_a_before_trigger_has_changed(database, db):
 
 @pytest.mark.parametrize(
     ("renaming", "updated", "is_in_order"),
-    [("", "id = new.id", False), (RENAME, "id = new.id", True), (RENAME, "id = new.id + 1", False)],
-    ids=["as it is", "renamed", "renamed, but another row is updated"],
+    [(RENAME, "id = new.id", False), ("", "id = new.id", True), ("", "id = new.id + 1", False)],
+    ids=["without the underscore", "as it is", "as it is, but another row is updated"],
 )
 def test_the_names_of_triggers_decide_the_order_of_a_nested_change(
     database, db, renaming, updated, is_in_order
@@ -171,7 +172,7 @@ def replicated():
     settings = {"fsync": "off", "wal_level": "logical", "wal_retrieve_retry_interval": "100ms"}
     with Server(chosen_binaries(), settings) as server:
         migrate(server.dsn())
-        paste(server.dsn(), without_rows(CREATE) + KEEP_ORDER + RENAME)
+        paste(server.dsn(), without_rows(CREATE) + KEEP_ORDER)
         paste(server.dsn("template1"), "create database subscriber template postgres")
         with (
             psycopg.connect(server.dsn(), autocommit=True) as publisher,
@@ -206,7 +207,7 @@ def test_a_subscriber_sends_webhooks_only_while_its_trigger_is_enabled_always(re
     sent = [("INSERT", 1, "EUR"), ("UPDATE", 1, "USD"), ("INSERT", 2, "EUR")]
     assert changes(subscriber) == sent
 
-    subscriber.execute(KEEP_ORDER.replace("webhook", "_webhook"))
+    subscriber.execute(KEEP_ORDER)
     replicate(publisher, subscriber, 3)
     assert changes(subscriber) == sent
 
