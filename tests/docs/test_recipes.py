@@ -14,7 +14,7 @@ import pytest
 from confluent_kafka import Producer
 from fastapi.testclient import TestClient
 
-from rdq_runner import Runner
+from rdq_runner import Handlers, Runner
 from tests.conftest import Connection
 from tests.docs.test_shell import Shell
 from tests.docs.test_tutorial import Reader
@@ -152,6 +152,39 @@ def test_an_order_is_charged_under_one_key(
     Runner(database, queues=["payments"], handlers=shop["handlers"]).run(until_idle=True)
     assert db.execute("select state, status from orders, rdq.tasks").fetchall() == [ending]
     assert keys == keys[:1] * len(answers)
+
+
+@pytest.mark.parametrize(
+    ("answer", "is_database_down", "ending"),
+    [
+        (200, False, ("paid", "SUCCEEDED", None)),
+        (402, False, ("declined", "SUCCEEDED", None)),
+        (409, False, ("open", "DEAD", "PERMANENT")),
+        (504, False, ("open", "DEAD", "AMBIGUOUS")),
+        (200, True, ("open", "DEAD", "AMBIGUOUS")),
+    ],
+)
+def test_a_bank_without_keys_is_asked_once(
+    shop, database, db, monkeypatch, answer, is_database_down, ending
+):
+    requests = []
+
+    def bank(request):
+        requests.append(request)
+        return httpx.Response(answer)
+
+    paste(database, blocks(PAYMENTS, "sql")[1])
+    shop["handlers"] = Handlers()
+    exec(blocks(PAYMENTS, "python")[3], shop)
+    shop["bank"] = httpx.Client(base_url=shop["bank"].base_url, transport=httpx.MockTransport(bank))
+    if is_database_down:
+        monkeypatch.setenv("RDQ_DSN", f"host=127.0.0.1 port={free_ports(1)[0]}")
+    Runner(database, queues=["payments"], handlers=shop["handlers"]).run(until_idle=True)
+    db.execute("select rdq.tick()")
+    query = "select state, status, dead_reason from orders, rdq.tasks"
+    assert db.execute(query).fetchall() == [ending]
+    assert len(requests) == 1
+    assert not db.execute("select from rdq.recovering_tasks").rowcount
 
 
 def test_the_runner_for_payments_retries_while_the_bank_is_down(shop, database, db, tmp_path):
