@@ -59,6 +59,8 @@ begin
   perform rdq._close_breaker(queue, lane, reason);
   if was in ('max_running', 'order') then
     perform rdq._abandon_slots(queue, lane, reason);
+  elsif was is null then
+    perform rdq._warn_if_empty_lane(queue, lane);
   end if;
 end
 $$;

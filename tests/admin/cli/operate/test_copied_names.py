@@ -71,6 +71,15 @@ def test_a_pause_warns_if_the_lane_has_no_tasks(rdq: Rdq, db: Connection) -> Non
         assert "has no tasks" in rdq("lane", "pause", "q", lane).stderr
 
 
+def test_a_resume_warns_only_of_a_lane_that_has_no_tasks_and_was_not_stopped(
+    rdq: Rdq, db: Connection
+) -> None:
+    announced(db, "globex")
+    rdq("lane", "pause", "q", "empty")
+    for lane, is_warned in {"globx": True, "globex": False, "empty": False}.items():
+        assert ("has no tasks" in rdq("lane", "resume", "q", lane).stderr) == is_warned
+
+
 @pytest.mark.parametrize("message", ["kim@shop.example", "'<' is not supported", "a \u203a b"])
 def test_a_copied_error_selects_its_tasks(rdq: Rdq, db: Connection, message: str) -> None:
     _, error_type, message = announced(db, "l", message)
