@@ -19,7 +19,7 @@ class SourceMetrics:
         )
         self.listening = gauge(
             "listening",
-            "1 if the destination has an active consumer. Without it no success is presumed.",
+            "1 if that topic or queue has a live consumer. Without it no success is presumed.",
             "destination",
         )
         self.letters = counter(

@@ -129,7 +129,7 @@ def submit(
     rdq opens up to seven more. A submit gives up after 30 seconds without an answer, or if it waits
     for its turn and no other has succeeded for that long.
 
-    The SQLSTATE of a refusal is ``error.sqlstate`` in psycopg and asyncpg, and ``error.pgcode`` in
+    The SQLSTATE of an error is ``error.sqlstate`` in psycopg and asyncpg, and ``error.pgcode`` in
     psycopg2. SQLAlchemy has the driver's error in ``error.orig``, and Django in
     ``error.__cause__``.
 
