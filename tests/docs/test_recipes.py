@@ -109,6 +109,19 @@ def test_a_dead_letter_that_does_not_reach_kafka_raises() -> None:
         names["dead_letter"](without_brokers, record, KeyError("price"))
 
 
+@pytest.mark.parametrize("topic", ["orders", "orders.retry"])
+def test_a_dead_letter_goes_to_the_topic_that_the_intake_reads(topic: str) -> None:
+    names: dict[str, Any] = {}
+    exec(blocks("docs/recipes/kafka.md", "python")[0], names)
+    record = SimpleNamespace(
+        headers=list, topic=lambda: topic, partition=int, offset=int, value=bytes, key=bytes
+    )
+    written: list[str] = []
+    producer = SimpleNamespace(produce=lambda to, *_, **__: written.append(to), flush=int)
+    names["dead_letter"](producer, record, KeyError("price"))
+    assert written == ["orders.dlq"]
+
+
 @pytest.fixture
 def shop(database: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[dict[str, Any]]:
     """The names of the recipe for payments, after one order was posted twice."""
