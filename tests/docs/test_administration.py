@@ -86,6 +86,15 @@ def test_a_database_is_deployed_lost_and_restored_and_its_roles_are_dropped(
     paste(shop, "drop role runner, oncall")
 
 
+def test_the_login_of_the_console_can_act_as_an_operator(shop: str, tmp_path: Path) -> None:
+    Shell(shop, tmp_path).type("rdq-runner migrate")
+    [roles] = blocks(SECURITY, "sql", "Console sign-in")
+    paste(shop, roles)
+    access = "set session authorization console_login; {} select capability from rdq.my_access();"
+    assert "operator" not in paste(shop, access.format(""))
+    assert "operator" in paste(shop, access.format("set role night_shift;"))
+
+
 def test_the_steps_of_a_deploy_pass_while_a_bug_fails_tasks(database: str, tmp_path: Path) -> None:
     (tmp_path / "rdq.toml").write_text("[queues.q]\n")
     paste(

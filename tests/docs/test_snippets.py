@@ -44,7 +44,7 @@ def test_the_statements_of_a_page_can_be_pasted(page: str, database: str, db: Co
     if "create_queue" not in script:
         db.execute("select rdq.create_queue('payments')")
     roles = {*re.findall(r"grant_access\('(\w+)'", script)}
-    for role in roles:
+    for role in roles - {*re.findall(r"create role (\w+)", script)}:
         db.execute(f"create role {role}".encode())
     try:
         paste(database, script)
