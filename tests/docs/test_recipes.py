@@ -7,6 +7,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from types import ModuleType, SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 from uuid import uuid4
 
 import httpx
@@ -167,37 +168,65 @@ def test_an_order_is_charged_under_one_key(
     assert keys == keys[:1] * len(answers)
 
 
+@pytest.fixture
+def charge_without_key(shop, database):
+    """A function that lets the handler for a bank without keys work, against a given bank."""
+    paste(database, blocks(PAYMENTS, "sql")[1])
+    shop["handlers"] = Handlers()
+    exec(blocks(PAYMENTS, "python")[3], shop)
+
+    def work(bank):
+        transport = httpx.MockTransport(bank)
+        shop["bank"] = httpx.Client(base_url=shop["bank"].base_url, transport=transport)
+        Runner(database, queues=["payments"], handlers=shop["handlers"]).run(until_idle=True)
+
+    return work
+
+
 @pytest.mark.parametrize(
     ("answer", "is_database_down", "ending"),
     [
         (200, False, ("paid", "SUCCEEDED", None)),
         (402, False, ("declined", "SUCCEEDED", None)),
-        (409, False, ("open", "DEAD", "PERMANENT")),
-        (504, False, ("open", "DEAD", "AMBIGUOUS")),
-        (200, True, ("open", "DEAD", "AMBIGUOUS")),
+        (400, False, ("open", "DEAD", "PERMANENT")),
+        (409, False, ("charging", "DEAD", "PERMANENT")),
+        (504, False, ("charging", "DEAD", "AMBIGUOUS")),
+        (200, True, ("charging", "DEAD", "AMBIGUOUS")),
     ],
 )
 def test_a_bank_without_keys_is_asked_once(
-    shop, database, db, monkeypatch, answer, is_database_down, ending
+    charge_without_key, db, monkeypatch, answer, is_database_down, ending
 ):
     requests = []
 
     def bank(request):
         requests.append(request)
+        if is_database_down:
+            monkeypatch.setenv("RDQ_DSN", f"host=127.0.0.1 port={free_ports(1)[0]}")
         return httpx.Response(answer)
 
-    paste(database, blocks(PAYMENTS, "sql")[1])
-    shop["handlers"] = Handlers()
-    exec(blocks(PAYMENTS, "python")[3], shop)
-    shop["bank"] = httpx.Client(base_url=shop["bank"].base_url, transport=httpx.MockTransport(bank))
-    if is_database_down:
-        monkeypatch.setenv("RDQ_DSN", f"host=127.0.0.1 port={free_ports(1)[0]}")
-    Runner(database, queues=["payments"], handlers=shop["handlers"]).run(until_idle=True)
+    charge_without_key(bank)
     db.execute("select rdq.tick()")
     query = "select state, status, dead_reason from orders, rdq.tasks"
     assert db.execute(query).fetchall() == [ending]
     assert len(requests) == 1
     assert not db.execute("select from rdq.recovering_tasks").rowcount
+
+
+def test_a_bank_without_keys_is_asked_again_if_it_has_not_charged(charge_without_key, db):
+    with pytest.raises(httpx.ConnectError) as refused:
+        httpx.get(f"http://127.0.0.1:{free_ports(1)[0]}", trust_env=False)
+    answers = [refused.value, httpx.Response(503), httpx.Response(200)]
+    charge_without_key(Mock(side_effect=answers))
+    query = "select state, status, attempt_count from orders, rdq.tasks"
+    assert db.execute(query).fetchall() == [("paid", "SUCCEEDED", 3)]
+
+
+def test_an_interrupted_charge_without_a_key_is_not_repeated(charge_without_key, db):
+    db.execute("update orders set state = 'charging'")
+    charge_without_key(bank := Mock())
+    bank.assert_not_called()
+    assert db.execute("select dead_reason from rdq.tasks").fetchall() == [("AMBIGUOUS",)]
 
 
 def test_the_runner_for_payments_retries_while_the_bank_is_down(shop, database, db, tmp_path):
