@@ -207,7 +207,7 @@ begin
         w.queue, w.size, concat(case when stride > 1 then 'about ' end, w.size, ' ', format(rdq._inflected(case
           when not s.returns then 'will not go back to %1$s: source %2$s has no return_to, so {it needs|they need} a runner with {its|their} handler'
           when w.destination is null then 'cannot be sent back, and will die again as Unroutable: the broker had lost the message, or '
-            'return_to of source %2$s had no destination for {it|them}, unless you have added one since'
+            'return_to of source %2$s had no destination for {it|them}, unless you have added or changed one since'
           else 'will be sent back to %3$s (%1$s). Success is presumed after a window of %4$s, so a first result takes at least that long'
             || case when s.listening -> w.destination = 'false' then '. No consumer listens there now, so the window will not begin' else '' end
         end, w.size), s.broker, s.queue, rdq._one_line(w.destination), rdq._in_words(s.return_window)))

@@ -38,7 +38,7 @@ def way_back(task: Row, source: Row) -> str:
     if not task["destination"]:
         return (
             "it cannot be sent back: the broker had lost the message, or return_to had no"
-            " destination for it, unless you have added one since"
+            " destination for it, unless you have added or changed one since"
         )
     return f"a redrive sends it back to {task['destination']} ({source['broker']})"
 
