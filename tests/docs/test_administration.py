@@ -95,6 +95,14 @@ def test_the_login_of_the_console_can_act_as_an_operator(shop: str, tmp_path: Pa
     assert "operator" in paste(shop, access.format("set role night_shift;"))
 
 
+def test_the_file_of_a_deploy_gives_a_runner_its_queue(database: str, tmp_path: Path) -> None:
+    [shown] = blocks("docs/operate/deploy.md", "toml")
+    (tmp_path / "rdq.toml").write_text(shown.replace("9188", "0"))
+    shell = Shell(database, tmp_path)
+    assert "+ queue payments" in shell.type(blocks("docs/operate/deploy.md", "sh")[0])
+    assert "metrics are served" in shell.type("rdq-runner run --config rdq.toml --until-idle")
+
+
 def test_the_steps_of_a_deploy_pass_while_a_bug_fails_tasks(database: str, tmp_path: Path) -> None:
     (tmp_path / "rdq.toml").write_text("[queues.q]\n")
     paste(
