@@ -1,4 +1,4 @@
-# Prometheus alert rules for rdq. monitoring.md explains each metric, and what to do.
+# Prometheus alert rules for rdq. The reference explains each metric, and the runbook says what to do.
 #
 # Each runbook_url leads to runbook.md. Replace https://docs.example.com/rdq by the address of your copy.
 # Each console_url leads to a page of the web console. Give its address in prometheus.yml:

@@ -16,7 +16,7 @@ as $$
     format('tasks of handler %s are handed back again and again, the last time %s ago: %s', n.handler,
       rdq._in_words(statement_timestamp() - max(n.finished_at)), rdq._one_line((array_agg(n.message order by n.finished_at desc))[1])),
     'select * from rdq.runners where alive;  -- start a runner that has the handler, or may call its endpoint (--allow-destination); '
-      'for a handler in SQL, create or correct its function; or redrive the tasks with to_handler once they are dead'
+      'for a handler in SQL, correct its function; after a shutdown, raise --grace; or redrive the tasks with to_handler once they are dead'
   from (
     -- Only the few that were handed back cost a look at their task.
     select q.queue, (select t.handler from rdq.task t where t.id = d.task_id) as handler, r.message, r.finished_at
