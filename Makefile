@@ -10,6 +10,8 @@
 #   make test-extended   what CI runs besides: the command line, brokers, SDKs, browsers, guides and upgrades
 #   make test-thorough   what CI leaves out: large sizes, long waits and repeats; and test-minimum
 #   make test-minimum    the quick tests of Python, on the oldest versions that pyproject.toml allows
+#   make test-last-release
+#                        the last release's own tests, on today's product; a step of each release
 #   make test-all        every test, once
 #   make test-full       every assertion: all tests at full size, with their times; hours on an idle machine
 #   make release         raises the schema's revision if need be, and records what is public; the last step of a change
@@ -34,7 +36,7 @@ MINIMUM := build/minimum
 PYTHONS := 3.11 3.12 3.13 3.14
 OLDEST := build/pythons/$(firstword $(PYTHONS))
 
-.PHONY: demo demo-server demo-partners demo-brokers demo-console test test-tools test-extended test-all test-full test-thorough test-minimum release lint lint-python lint-go lint-java lint-typescript lock bench chaos etcd docs reference tables rabbitmq grpcurl kubernetes proto clean
+.PHONY: demo demo-server demo-partners demo-brokers demo-console test test-tools test-extended test-all test-full test-thorough test-minimum test-last-release release lint lint-python lint-go lint-java lint-typescript lock bench chaos etcd docs reference tables rabbitmq grpcurl kubernetes proto clean
 
 demo: .venv/demo
 	$(BIN)/python -m tools.demo $(ARGS)
@@ -72,6 +74,9 @@ test-thorough:
 
 test-minimum: $(MINIMUM)/installed
 	$(MINIMUM)/bin/python -m tools.test --suite=minimum --no-skips $(ARGS)
+
+test-last-release: test-tools
+	$(BIN)/python -m tools.last_release $(ARGS)
 
 release: .venv/contributing
 	$(BIN)/python -m tools.revision

@@ -16,8 +16,6 @@ from bench.outage import clock
 from rdq_runner.schema.migrate import migrate
 from tools import history
 
-LAST_RELEASE: Final = "dbe82843"
-
 _SESSION: Final = """
     set synchronous_commit = off; set jit = off; set plan_cache_mode = force_generic_plan;
     set client_min_messages = error"""
@@ -65,7 +63,7 @@ class Databases:
     def of_last_release(self) -> Iterator[Connection]:
         """Provide a session in a database of its own, which `upgrade` can bring up to date."""
         if self._last_release is None:
-            self._last_release = self._stack.enter_context(self._installed(LAST_RELEASE))
+            self._last_release = self._stack.enter_context(self._installed(history.LAST_RELEASE))
         with self._database(self._last_release) as name, _connect(self._dsn(name)) as session:
             yield session
 

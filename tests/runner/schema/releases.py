@@ -10,7 +10,7 @@ from tests.support import pythons
 from tools import history
 
 FIRST, SECOND, THIRD, FOURTH, FIFTH = "67e302d", "da8fc4f", "470d2e7", "0a98dbb9", "85c99adc"
-LATEST = "dbe82843"
+LATEST = history.LAST_RELEASE
 # With what their rdq.version() returns. Before revisions, several schemas had one version.
 VERSIONS = {
     FIRST: "0.1.0",

@@ -1,0 +1,37 @@
+"""`make test-last-release` excuses only what is private, or what the changelog names."""
+
+import re
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from tests.support.commands import ROOT
+from tools.last_release import expected
+
+
+@pytest.mark.parametrize("quotation", expected.CHANGED)
+def test_the_newest_section_of_the_changelog_names_each_change(quotation):
+    newest = re.split("(?m)^## ", (ROOT / "CHANGELOG.md").read_text("utf-8"))[1]
+    assert quotation in " ".join(newest.split())
+
+
+@pytest.mark.parametrize(
+    ("name", "holds", "is_accepted"),
+    [
+        ("test_listed", False, True),
+        ("test_listed", True, False),
+        ("test_other", False, False),
+        ("test_other", True, True),
+    ],
+)
+def test_a_listed_test_must_fail_and_any_other_must_pass(tmp_path, name, holds, is_accepted):
+    shutil.copy(expected.__file__, tmp_path / "conftest.py")
+    with (tmp_path / "conftest.py").open("a") as plugin:
+        plugin.write("PRIVATE['a reason'] = ('test_old.py::test_listed',)\n")
+    (tmp_path / "tests").mkdir()
+    (tmp_path / "tests/test_old.py").write_text(f"def {name}(): assert {holds}")
+    command = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "--rootdir=."]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+    assert done.returncode == (0 if is_accepted else 1), done.stdout
