@@ -28,7 +28,7 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.20', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.21', 'dev', '-1.') || '.0', '.')::integer[]
   then
     set local rdq.upgrade_tables = '{}';
     set local rdq.upgrade_functions = on;
@@ -2094,7 +2094,7 @@ $$;
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.20';
+return '0.2.21';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
@@ -4822,7 +4822,11 @@ begin
   if unknown is not null then
     raise sqlstate 'RD002' using
       message = format('setting "%s" does not exist', left(unknown, 60)),
-      hint = 'The settings are: ' || (select string_agg(r.key, ', ' order by r.key) from rdq._setting_rules() r) || '.';
+      hint = concat(
+        -- A lane's own settings have no prefix, so people leave it out here too.
+        case when rdq._default_settings() ? ('lane_' || unknown) then format('Did you mean lane_%s? ', unknown) end,
+        'The settings are: ', (select string_agg(r.key, ', ' order by r.key) from rdq._setting_rules() r), '.'
+      );
   end if;
   return (
     select coalesce(jsonb_object_agg(r.key, rdq._checked_setting(r.key, r.kind, given.value, r.minimum, r.maximum)), '{}')
@@ -12109,6 +12113,8 @@ begin
   perform rdq._close_breaker(queue, lane, reason);
   if was in ('max_running', 'order') then
     perform rdq._abandon_slots(queue, lane, reason);
+  elsif was is null then
+    perform rdq._warn_if_empty_lane(queue, lane);
   end if;
 end
 $$;
@@ -25829,7 +25835,7 @@ begin
   if criteria = '{}' and task_ids is null then
     raise sqlstate 'RD002' using
       message = 'the filter is empty',
-      hint = 'Give at least one condition, such as the queue. since => ''-infinity'' matches everything.';
+      hint = 'Give at least one condition, such as the queue, or task_ids that are not null. since => ''-infinity'' matches everything.';
   elsif rdq._is_shortened(criteria ->> 'fingerprint') then
     raise sqlstate 'RD002' using
       message = format('fingerprint is shortened: %s', criteria ->> 'fingerprint'),
@@ -26329,7 +26335,7 @@ begin
         w.queue, w.size, concat(case when stride > 1 then 'about ' end, w.size, ' ', format(rdq._inflected(case
           when not s.returns then 'will not go back to %1$s: source %2$s has no return_to, so {it needs|they need} a runner with {its|their} handler'
           when w.destination is null then 'cannot be sent back, and will die again as Unroutable: the broker had lost the message, or '
-            'return_to of source %2$s had no destination for {it|them}, unless you have added one since'
+            'return_to of source %2$s had no destination for {it|them}, unless you have added or changed one since'
           else 'will be sent back to %3$s (%1$s). Success is presumed after a window of %4$s, so a first result takes at least that long'
             || case when s.listening -> w.destination = 'false' then '. No consumer listens there now, so the window will not begin' else '' end
         end, w.size), s.broker, s.queue, rdq._one_line(w.destination), rdq._in_words(s.return_window)))
@@ -31831,7 +31837,7 @@ begin
     end if;
     empty_claims := 0;
     if outcome = 'UNROUTABLE' and handler <> all (warned) then
-      raise warning 'rdq: tasks of handler "%" are released for a minute: %', handler, failure ->> 'message';
+      raise warning 'rdq: a task of handler "%" is released for a minute: %', handler, failure ->> 'message';
       warned := warned || handler;
     end if;
     exit when failure ->> 'type' = 'sql.57014';
@@ -34920,7 +34926,7 @@ as $$
     format('tasks of handler %s are handed back again and again, the last time %s ago: %s', n.handler,
       rdq._in_words(statement_timestamp() - max(n.finished_at)), rdq._one_line((array_agg(n.message order by n.finished_at desc))[1])),
     'select * from rdq.runners where alive;  -- start a runner that has the handler, or may call its endpoint (--allow-destination); '
-      'or redrive the tasks with to_handler once they are dead'
+      'for a handler in SQL, correct its function; after a shutdown, raise --grace; or redrive the tasks with to_handler once they are dead'
   from (
     -- Only the few that were handed back cost a look at their task.
     select q.queue, (select t.handler from rdq.task t where t.id = d.task_id) as handler, r.message, r.finished_at
