@@ -34,6 +34,7 @@ insert into argument values
   ('fingerprints', array[rdq.fingerprint('hidden', 'hidden', null)]), ('filter', '{"queue": "hidden"}'), ('_shown_filter.filter', '{}'),
   ('tasks', '[{"handler": "h", "payload": 1}]'), ('envelopes', jsonb_build_array(rdq.envelope(:'task_id'))),
   ('after', null), ('sessions', null), ('verb', 'redrive'), ('status', 'DEAD'), ('group_by', 'handler'), ('capability', 'viewer'),
+  ('find_cause.name', rdq.fingerprint('hidden', 'hidden', null)),
   ('withhold.reasons', '{destination}'), ('_retry_fingerprint.task_id', (select task_id from rdq.due limit 1));
 
 create temporary table call as
