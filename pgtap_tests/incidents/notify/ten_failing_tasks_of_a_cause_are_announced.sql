@@ -1,4 +1,4 @@
-begin;
+begin isolation level read committed;  -- at a higher level, a lane is looked at again at once
 \ir ../../helpers/events.psql
 select plan(11);
 
