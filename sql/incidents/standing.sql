@@ -93,6 +93,8 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
   patterns constant text[] := rdq._queue_patterns('viewer');
+  -- Not that of the attempt: a redrive may have moved the task, and its old queue may be gone.
+  its_queue constant text := (select t.queue from rdq.task t where t.id = cause_kind.task_id);
   died_at constant timestamptz := (select d.dead_at from rdq.dead d where d.task_id = cause_kind.task_id);
   failure rdq.attempt;
 begin
@@ -100,11 +102,11 @@ begin
   select a.* into failure from rdq.attempt a
   where a.task_id = cause_kind.task_id and a.outcome in ('FAILED', 'LEASE_EXPIRED') and (a.extra is null or a.finished_at <= died_at)
   order by a.attempt_no desc limit 1;
-  if not found or not rdq._permitted(failure.queue, patterns) then
+  if not found or its_queue is null or not rdq._permitted(its_queue, patterns) then
     return null;
   end if;
   return case
-    when not rdq._blames_destination(failure, rdq._queue(failure.queue)) then 'OTHER'
+    when not rdq._blames_destination(failure, rdq._queue(its_queue)) then 'OTHER'
     when failure.error_class = 'PERMANENT' then 'REFUSAL'
     else 'OUTAGE'
   end;

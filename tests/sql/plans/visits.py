@@ -102,7 +102,8 @@ def visit(client: httpx.Client, address: str) -> tuple[float, float]:
     began = time.perf_counter()
     with client.stream("GET", address) as answer:
         first = time.perf_counter() - began
-        assert b'class="problem"' not in answer.raise_for_status().read(), address
+        _, problem, rest = answer.raise_for_status().read().partition(b'class="problem"')
+        assert not problem, f"{address}: {rest[:1000]}"
     return first, time.perf_counter() - began
 
 
