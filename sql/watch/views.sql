@@ -4,11 +4,11 @@
 -- subselects that do not depend on the row, so they are read once for each query.
 
 create or replace view rdq.queues with (security_barrier) as
-select
-  q.*,
-  (select s.target from rdq.event_target s where s.queue = q.queue and s.setting = 'on_dead') as on_dead,
-  (select s.target from rdq.event_target s where s.queue = q.queue and s.setting = 'on_event') as on_event
+select q.*, e.targets -> 'on_dead' as on_dead, e.targets -> 'on_event' as on_event
 from rdq.queue q
+left join lateral (
+  select jsonb_object_agg(s.setting, s.target) from rdq.event_target s where s.queue = q.queue and s.target is not null
+) e (targets) on true
 where (select rdq._queue_patterns('viewer')) is null
   or q.queue like any ((select rdq._queue_patterns('viewer'))::text[]);
 
