@@ -28,7 +28,7 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.21', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.22', 'dev', '-1.') || '.0', '.')::integer[]
   then
     set local rdq.upgrade_tables = '{}';
     set local rdq.upgrade_functions = on;
@@ -2094,7 +2094,7 @@ $$;
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.21';
+return '0.2.22';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
@@ -20629,6 +20629,8 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
   patterns constant text[] := rdq._queue_patterns('viewer');
+  -- Not that of the attempt: a redrive may have moved the task, and its old queue may be gone.
+  its_queue constant text := (select t.queue from rdq.task t where t.id = cause_kind.task_id);
   died_at constant timestamptz := (select d.dead_at from rdq.dead d where d.task_id = cause_kind.task_id);
   failure rdq.attempt;
 begin
@@ -20636,11 +20638,11 @@ begin
   select a.* into failure from rdq.attempt a
   where a.task_id = cause_kind.task_id and a.outcome in ('FAILED', 'LEASE_EXPIRED') and (a.extra is null or a.finished_at <= died_at)
   order by a.attempt_no desc limit 1;
-  if not found or not rdq._permitted(failure.queue, patterns) then
+  if not found or its_queue is null or not rdq._permitted(its_queue, patterns) then
     return null;
   end if;
   return case
-    when not rdq._blames_destination(failure, rdq._queue(failure.queue)) then 'OTHER'
+    when not rdq._blames_destination(failure, rdq._queue(its_queue)) then 'OTHER'
     when failure.error_class = 'PERMANENT' then 'REFUSAL'
     else 'OUTAGE'
   end;
@@ -32431,11 +32433,11 @@ $$;
 -- subselects that do not depend on the row, so they are read once for each query.
 
 create or replace view rdq.queues with (security_barrier) as
-select
-  q.*,
-  (select s.target from rdq.event_target s where s.queue = q.queue and s.setting = 'on_dead') as on_dead,
-  (select s.target from rdq.event_target s where s.queue = q.queue and s.setting = 'on_event') as on_event
+select q.*, e.targets -> 'on_dead' as on_dead, e.targets -> 'on_event' as on_event
 from rdq.queue q
+left join lateral (
+  select jsonb_object_agg(s.setting, s.target) from rdq.event_target s where s.queue = q.queue and s.target is not null
+) e (targets) on true
 where (select rdq._queue_patterns('viewer')) is null
   or q.queue like any ((select rdq._queue_patterns('viewer'))::text[]);
 
