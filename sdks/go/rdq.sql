@@ -28,7 +28,7 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.22', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.23', 'dev', '-1.') || '.0', '.')::integer[]
   then
     set local rdq.upgrade_tables = '{}';
     set local rdq.upgrade_functions = on;
@@ -43,6 +43,8 @@ begin
 --                        a prepared "select *" would fail.
 --   old calls finish     A call that began before the commit goes on into new private functions. So these keep their
 --                        parameters, result and meaning too, or get a new name; prune.sql keeps the old one for a while.
+--   languages stay       A statement looks up a function's language and "security definer" once, but may read its body
+--                        later. So no function changes either under its name.
 --   the upgrade yields   It takes all its locks before it changes anything, and never waits while it holds one.
 --
 -- The caller says what it will change, in two settings: rdq.upgrade_tables lists the tables that its steps alter or index,
@@ -2094,7 +2096,7 @@ $$;
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.22';
+return '0.2.23';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
@@ -3833,7 +3835,7 @@ return greatest(rdq._capped_retry_after(asked, backoff_cap), case when inferred 
 
 -- Returns how long to wait because a failure asks for it, or null if it does not. Jitter adds up to five minutes, but takes no wait
 -- past the deadline, and no inferred one past backoff_cap.
-create or replace function rdq._asked_to_wait(
+create or replace function rdq._requested_wait(
   failure jsonb,
   backoff_cap interval,
   jitter double precision,
@@ -4233,7 +4235,7 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-  return rdq._fingerprint(handler, error_type, message, null, null);
+  return rdq._single_fingerprint(handler, error_type, message, null, null);
 end
 $$;
 
@@ -4259,7 +4261,7 @@ end
 $$;
 
 -- Returns the fingerprint of a single failure.
-create or replace function rdq._fingerprint(handler text, error_type text, message text, stack text, cause text) returns text
+create or replace function rdq._single_fingerprint(handler text, error_type text, message text, stack text, cause text) returns text
 language sql stable parallel safe
 return rdq._fingerprint(handler, error_type, message, stack, cause, null);
 
@@ -6181,7 +6183,7 @@ set plan_cache_mode = force_generic_plan
 as $$
 begin
   return (
-    select moment + rdq._asked_to_wait(failure, q.backoff_cap, q.jitter, give_up_at - moment)
+    select moment + rdq._requested_wait(failure, q.backoff_cap, q.jitter, give_up_at - moment)
     from rdq.queue q
     where q.queue = _not_before.queue collate "C"
   );
@@ -6352,7 +6354,7 @@ begin
       filter (where j.verdict is null and not j.is_extra),
     array_agg(j.error_class) filter (where j.verdict is null and not j.is_extra),
     array_agg(j.error_type) filter (where j.verdict is null and not j.is_extra),
-    array_agg(rdq._death(j.task_id, j.queue, j.life, j.verdict)) filter (where j.verdict is not null and not j.is_extra),
+    array_agg(rdq._new_death(j.task_id, j.queue, j.life, j.verdict)) filter (where j.verdict is not null and not j.is_extra),
     array_agg(j.error_class) filter (where j.verdict is not null and not j.is_extra),
     array_agg(j.sent) filter (where j.is_extra),
     array_agg(j.task_id) filter (where j.next_no % 32 = 0),
@@ -6439,7 +6441,7 @@ $$;
 -- A restore, an import, a revert and the end of an extra attempt write rdq.dead too, but their tasks have died before.
 
 -- Returns the ticket of a new dead letter. _bury() adds the rest.
-create or replace function rdq._death(task_id uuid, queue text, life integer, reason text) returns rdq.dead
+create or replace function rdq._new_death(task_id uuid, queue text, life integer, reason text) returns rdq.dead
 language plpgsql immutable
 as $$
 declare
@@ -6695,7 +6697,7 @@ declare
   released rdq.redriven[];
 begin
   select
-    array_agg(rdq._death(s.task_id, a.queue, s.life, v.verdict)) filter (where v.verdict is not null),
+    array_agg(rdq._new_death(s.task_id, a.queue, s.life, v.verdict)) filter (where v.verdict is not null),
     array_agg(s::rdq.redriven) filter (where v.verdict is null and a.outcome <> 'RELEASED'),
     array_agg(s::rdq.redriven) filter (where a.outcome = 'RELEASED')
   into deaths, failed, released
@@ -7654,7 +7656,7 @@ begin
       from (select distinct d.number, d.handler, d.verdict, d.stack collate "C" as key from dying d) c
       cross join lateral rdq._read_failure(errors[c.number], settings.queue) f
     )
-    select array_agg(jsonb_populate_record(rdq._death(d.task_id, d.queue, 0, d.verdict), jsonb_build_object(
+    select array_agg(jsonb_populate_record(rdq._new_death(d.task_id, d.queue, 0, d.verdict), jsonb_build_object(
       'handler', d.handler, 'lane_id', d.lane_id, 'seq', d.seq, 'error_class', d.error_class, 'error_type', d.error_type,
       'message', d.message, 'fingerprint', c.fingerprint
     )) order by d.ordinality)
@@ -8858,7 +8860,7 @@ begin
     if not task.has_history then
       unrun := unrun || task.task_id;
     elsif task.status = 'PENDING' then
-      deaths := deaths || jsonb_populate_record(rdq._death(task.task_id, task.queue, task.life, 'CANCELLED'), '{"blocks": false}');
+      deaths := deaths || jsonb_populate_record(rdq._new_death(task.task_id, task.queue, task.life, 'CANCELLED'), '{"blocks": false}');
     end if;
   end loop;
   delete from rdq.due d where d.task_id = any (array(select t.task_id from unnest(tickets) t));
@@ -9512,7 +9514,7 @@ language plpgsql
 as $$
 begin
   perform rdq._bury_waiting(array_agg(
-    rdq._death(d.task_id, d.queue, d.life, case when d.give_up_at <= moment then 'DEADLINE' else 'EXHAUSTED' end)
+    rdq._new_death(d.task_id, d.queue, d.life, case when d.give_up_at <= moment then 'DEADLINE' else 'EXHAUSTED' end)
   ))
   from unnest(tickets) d
   where (select l.task_id from rdq.lease l where l.task_id = d.task_id) is null
@@ -12867,7 +12869,7 @@ begin
     select
       array_agg(row(
         l.lane_id, l.at, l.credit, l.hold_until, l.share, l.max_running, l.per_second, l.burst, l.paused_until,
-        case l.gate_state when 'new' then rdq._new_gate(l.lane_id, settings.queue) else l.gate end, l.gate_state
+        case l.gate_state when 'new' then rdq._created_gate(l.lane_id, settings.queue) else l.gate end, l.gate_state
       )::rdq._locked_lane) filter (where l.gate_state <> 'busy'),
       -- Another claim is serving the lane, and may not see what our turn stood for.
       array_agg(row(l.lane_id, clock_timestamp() + rdq._locked_delay(), rdq._collided(), l.hold_until)::rdq._visit)
@@ -12931,7 +12933,7 @@ end
 $$;
 
 -- Returns a gate as _create_gates() has written it.
-create or replace function rdq._new_gate(lane_id uuid, queue text) returns rdq.gate
+create or replace function rdq._created_gate(lane_id uuid, queue text) returns rdq.gate
 language plpgsql immutable
 as $$
 declare
@@ -13620,7 +13622,7 @@ begin
       ))
       returning d.*
     )
-    select deaths || array_agg(rdq._death(p.task_id, p.queue, p.life, 'BEHIND')) into deaths from parked p;
+    select deaths || array_agg(rdq._new_death(p.task_id, p.queue, p.life, 'BEHIND')) into deaths from parked p;
   end loop;
   if deaths <> '{}' then
     perform rdq._bury_waiting(deaths);
@@ -20540,7 +20542,7 @@ $$;
 --   2  The handler had been failing every task in that lane, and succeeds there. A few bad payloads never look like that.
 --   3  A new code version runs. That is a reason to try, and no proof.
 --
--- observe.sql records it, _finding() decides, and _standing() words the finding. The tasks of a cause that have no lane count
+-- observe.sql records it, _decide_finding() decides, and _standing() words the finding. The tasks of a cause that have no lane count
 -- as one lane; they have one handler, because a fingerprint includes it.
 
 create or replace function rdq.cause_standing(filter jsonb, max_rows integer default 100)
@@ -20584,7 +20586,7 @@ begin
     s.code_version, s.at, (f.known).failed_versions, (f.known).old_runners,
     (select coalesce(sum(q.lanes), 0)::bigint from (select max(o.lanes) as lanes from found o group by (o.known).queue) q)
   from found f
-  cross join rdq._finding(f.known, statement_timestamp()) d (finding)
+  cross join rdq._decide_finding(f.known, statement_timestamp()) d (finding)
   cross join lateral rdq._standing(d.finding, f.known, statement_timestamp()) s
   where f.lanes > 0 or not exists (select from found o where o.lanes > 0)
   order by
@@ -20659,7 +20661,7 @@ comment on function rdq.cause_kind(uuid) is
 It is null for a task that has never failed, does not exist, or that you may not see. Errors: RD007.';
 
 -- Decides how a cause stands in a lane. cause_standing() lists the codes.
-create or replace function rdq._finding(known rdq._evidence, moment timestamptz) returns text
+create or replace function rdq._decide_finding(known rdq._evidence, moment timestamptz) returns text
 language plpgsql stable
 as $$
 declare
@@ -21119,7 +21121,7 @@ begin
   loop
     select incident.queue, cause.prints into known;
     known := rdq._with_incidents(rdq._with_versions(known, '{}'), cause.incidents);
-    select s.standing into kind from rdq._standing(rdq._finding(known, moment), known, moment) s;
+    select s.standing into kind from rdq._standing(rdq._decide_finding(known, moment), known, moment) s;
     -- Runners with old code may stop, and a new version may succeed, without any note.
     update rdq.incident_record i
     set is_resolving = kind = 'OVER' and whole.calm_at <= moment, review_at = case
@@ -22870,7 +22872,7 @@ create or replace function rdq._dead_on_arrival(task_id uuid, queue text, dead_a
 language plpgsql immutable
 as $$
 declare
-  death rdq.dead := rdq._death(task_id, queue, 0, 'DEAD_LETTERED');
+  death rdq.dead := rdq._new_death(task_id, queue, 0, 'DEAD_LETTERED');
 begin
   death.dead_at := dead_at;
   return death;
@@ -23450,7 +23452,7 @@ begin
       hint = 'Redrive that one, or the consumer would get the message twice.';
   end if;
   update rdq.trip p set presumed = false where p.task_id = was.task_id and p.attempt_no = was.attempt_no;
-  perform rdq._bury(array[rdq._death(was.task_id, was.queue, was.life, 'DEAD_LETTERED')]);
+  perform rdq._bury(array[rdq._new_death(was.task_id, was.queue, was.life, 'DEAD_LETTERED')]);
   perform rdq._note_retraction(was, was.task_id, was.life);
   perform rdq._count_retractions(was.queue);
   return true;
@@ -24551,7 +24553,7 @@ begin
   from unnest(leases) l, lateral (select case when l.task_id <> all (out_ids) then 'CANCELLED' end) r (forced)
   group by r.forced;
   if tickets is not null then
-    perform rdq._bury(array(select rdq._death(d.task_id, d.queue, d.life, 'CANCELLED') from unnest(tickets) d));
+    perform rdq._bury(array(select rdq._new_death(d.task_id, d.queue, d.life, 'CANCELLED') from unnest(tickets) d));
   end if;
   locked := array(select d from rdq.dead d where d.task_id = any (pending) and (d.reason <> 'CANCELLED') is true for update skip locked);
   return query
@@ -28306,7 +28308,7 @@ begin
       unrun := unrun || task.sent;
     else
       -- An earlier release kept no letter.
-      deaths := deaths || rdq._death(task.id, task.queue, (task.sent).life, coalesce(
+      deaths := deaths || rdq._new_death(task.id, task.queue, (task.sent).life, coalesce(
         (task.sent).letter.reason, case (select a.error_class from rdq.attempt a where a.task_id = task.id order by a.attempt_no desc limit 1)
           when 'PERMANENT' then 'PERMANENT' else 'EXHAUSTED'
         end
@@ -30434,7 +30436,7 @@ begin
     ))
     returning d.*
   )
-  select array_agg(rdq._death(l.task_id, l.queue, l.life, 'DEADLINE')) into deaths from late l;
+  select array_agg(rdq._new_death(l.task_id, l.queue, l.life, 'DEADLINE')) into deaths from late l;
   if deaths is not null then
     perform rdq._bury_waiting(deaths);
   end if;

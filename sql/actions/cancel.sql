@@ -89,7 +89,7 @@ begin
   from unnest(leases) l, lateral (select case when l.task_id <> all (out_ids) then 'CANCELLED' end) r (forced)
   group by r.forced;
   if tickets is not null then
-    perform rdq._bury(array(select rdq._death(d.task_id, d.queue, d.life, 'CANCELLED') from unnest(tickets) d));
+    perform rdq._bury(array(select rdq._new_death(d.task_id, d.queue, d.life, 'CANCELLED') from unnest(tickets) d));
   end if;
   locked := array(select d from rdq.dead d where d.task_id = any (pending) and (d.reason <> 'CANCELLED') is true for update skip locked);
   return query

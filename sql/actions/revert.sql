@@ -140,7 +140,7 @@ begin
       unrun := unrun || task.sent;
     else
       -- An earlier release kept no letter.
-      deaths := deaths || rdq._death(task.id, task.queue, (task.sent).life, coalesce(
+      deaths := deaths || rdq._new_death(task.id, task.queue, (task.sent).life, coalesce(
         (task.sent).letter.reason, case (select a.error_class from rdq.attempt a where a.task_id = task.id order by a.attempt_no desc limit 1)
           when 'PERMANENT' then 'PERMANENT' else 'EXHAUSTED'
         end

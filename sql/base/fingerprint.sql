@@ -18,7 +18,7 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-  return rdq._fingerprint(handler, error_type, message, null, null);
+  return rdq._single_fingerprint(handler, error_type, message, null, null);
 end
 $$;
 
@@ -44,7 +44,7 @@ end
 $$;
 
 -- Returns the fingerprint of a single failure.
-create or replace function rdq._fingerprint(handler text, error_type text, message text, stack text, cause text) returns text
+create or replace function rdq._single_fingerprint(handler text, error_type text, message text, stack text, cause text) returns text
 language sql stable parallel safe
 return rdq._fingerprint(handler, error_type, message, stack, cause, null);
 

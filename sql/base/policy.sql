@@ -157,7 +157,7 @@ return greatest(rdq._capped_retry_after(asked, backoff_cap), case when inferred 
 
 -- Returns how long to wait because a failure asks for it, or null if it does not. Jitter adds up to five minutes, but takes no wait
 -- past the deadline, and no inferred one past backoff_cap.
-create or replace function rdq._asked_to_wait(
+create or replace function rdq._requested_wait(
   failure jsonb,
   backoff_cap interval,
   jitter double precision,

@@ -102,7 +102,7 @@ begin
       hint = 'Redrive that one, or the consumer would get the message twice.';
   end if;
   update rdq.trip p set presumed = false where p.task_id = was.task_id and p.attempt_no = was.attempt_no;
-  perform rdq._bury(array[rdq._death(was.task_id, was.queue, was.life, 'DEAD_LETTERED')]);
+  perform rdq._bury(array[rdq._new_death(was.task_id, was.queue, was.life, 'DEAD_LETTERED')]);
   perform rdq._note_retraction(was, was.task_id, was.life);
   perform rdq._count_retractions(was.queue);
   return true;

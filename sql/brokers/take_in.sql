@@ -348,7 +348,7 @@ create or replace function rdq._dead_on_arrival(task_id uuid, queue text, dead_a
 language plpgsql immutable
 as $$
 declare
-  death rdq.dead := rdq._death(task_id, queue, 0, 'DEAD_LETTERED');
+  death rdq.dead := rdq._new_death(task_id, queue, 0, 'DEAD_LETTERED');
 begin
   death.dead_at := dead_at;
   return death;

@@ -266,7 +266,7 @@ begin
       from (select distinct d.number, d.handler, d.verdict, d.stack collate "C" as key from dying d) c
       cross join lateral rdq._read_failure(errors[c.number], settings.queue) f
     )
-    select array_agg(jsonb_populate_record(rdq._death(d.task_id, d.queue, 0, d.verdict), jsonb_build_object(
+    select array_agg(jsonb_populate_record(rdq._new_death(d.task_id, d.queue, 0, d.verdict), jsonb_build_object(
       'handler', d.handler, 'lane_id', d.lane_id, 'seq', d.seq, 'error_class', d.error_class, 'error_type', d.error_type,
       'message', d.message, 'fingerprint', c.fingerprint
     )) order by d.ordinality)

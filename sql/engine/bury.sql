@@ -3,7 +3,7 @@
 -- A restore, an import, a revert and the end of an extra attempt write rdq.dead too, but their tasks have died before.
 
 -- Returns the ticket of a new dead letter. _bury() adds the rest.
-create or replace function rdq._death(task_id uuid, queue text, life integer, reason text) returns rdq.dead
+create or replace function rdq._new_death(task_id uuid, queue text, life integer, reason text) returns rdq.dead
 language plpgsql immutable
 as $$
 declare

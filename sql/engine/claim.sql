@@ -317,7 +317,7 @@ language plpgsql
 as $$
 begin
   perform rdq._bury_waiting(array_agg(
-    rdq._death(d.task_id, d.queue, d.life, case when d.give_up_at <= moment then 'DEADLINE' else 'EXHAUSTED' end)
+    rdq._new_death(d.task_id, d.queue, d.life, case when d.give_up_at <= moment then 'DEADLINE' else 'EXHAUSTED' end)
   ))
   from unnest(tickets) d
   where (select l.task_id from rdq.lease l where l.task_id = d.task_id) is null

@@ -155,7 +155,7 @@ begin
       filter (where j.verdict is null and not j.is_extra),
     array_agg(j.error_class) filter (where j.verdict is null and not j.is_extra),
     array_agg(j.error_type) filter (where j.verdict is null and not j.is_extra),
-    array_agg(rdq._death(j.task_id, j.queue, j.life, j.verdict)) filter (where j.verdict is not null and not j.is_extra),
+    array_agg(rdq._new_death(j.task_id, j.queue, j.life, j.verdict)) filter (where j.verdict is not null and not j.is_extra),
     array_agg(j.error_class) filter (where j.verdict is not null and not j.is_extra),
     array_agg(j.sent) filter (where j.is_extra),
     array_agg(j.task_id) filter (where j.next_no % 32 = 0),

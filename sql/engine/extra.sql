@@ -84,7 +84,7 @@ declare
   released rdq.redriven[];
 begin
   select
-    array_agg(rdq._death(s.task_id, a.queue, s.life, v.verdict)) filter (where v.verdict is not null),
+    array_agg(rdq._new_death(s.task_id, a.queue, s.life, v.verdict)) filter (where v.verdict is not null),
     array_agg(s::rdq.redriven) filter (where v.verdict is null and a.outcome <> 'RELEASED'),
     array_agg(s::rdq.redriven) filter (where a.outcome = 'RELEASED')
   into deaths, failed, released

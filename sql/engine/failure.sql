@@ -118,7 +118,7 @@ set plan_cache_mode = force_generic_plan
 as $$
 begin
   return (
-    select moment + rdq._asked_to_wait(failure, q.backoff_cap, q.jitter, give_up_at - moment)
+    select moment + rdq._requested_wait(failure, q.backoff_cap, q.jitter, give_up_at - moment)
     from rdq.queue q
     where q.queue = _not_before.queue collate "C"
   );

@@ -170,7 +170,7 @@ begin
     if not task.has_history then
       unrun := unrun || task.task_id;
     elsif task.status = 'PENDING' then
-      deaths := deaths || jsonb_populate_record(rdq._death(task.task_id, task.queue, task.life, 'CANCELLED'), '{"blocks": false}');
+      deaths := deaths || jsonb_populate_record(rdq._new_death(task.task_id, task.queue, task.life, 'CANCELLED'), '{"blocks": false}');
     end if;
   end loop;
   delete from rdq.due d where d.task_id = any (array(select t.task_id from unnest(tickets) t));

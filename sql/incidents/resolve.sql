@@ -110,7 +110,7 @@ begin
   loop
     select incident.queue, cause.prints into known;
     known := rdq._with_incidents(rdq._with_versions(known, '{}'), cause.incidents);
-    select s.standing into kind from rdq._standing(rdq._finding(known, moment), known, moment) s;
+    select s.standing into kind from rdq._standing(rdq._decide_finding(known, moment), known, moment) s;
     -- Runners with old code may stop, and a new version may succeed, without any note.
     update rdq.incident_record i
     set is_resolving = kind = 'OVER' and whole.calm_at <= moment, review_at = case

@@ -4,7 +4,7 @@
 --   2  The handler had been failing every task in that lane, and succeeds there. A few bad payloads never look like that.
 --   3  A new code version runs. That is a reason to try, and no proof.
 --
--- observe.sql records it, _finding() decides, and _standing() words the finding. The tasks of a cause that have no lane count
+-- observe.sql records it, _decide_finding() decides, and _standing() words the finding. The tasks of a cause that have no lane count
 -- as one lane; they have one handler, because a fingerprint includes it.
 
 create or replace function rdq.cause_standing(filter jsonb, max_rows integer default 100)
@@ -48,7 +48,7 @@ begin
     s.code_version, s.at, (f.known).failed_versions, (f.known).old_runners,
     (select coalesce(sum(q.lanes), 0)::bigint from (select max(o.lanes) as lanes from found o group by (o.known).queue) q)
   from found f
-  cross join rdq._finding(f.known, statement_timestamp()) d (finding)
+  cross join rdq._decide_finding(f.known, statement_timestamp()) d (finding)
   cross join lateral rdq._standing(d.finding, f.known, statement_timestamp()) s
   where f.lanes > 0 or not exists (select from found o where o.lanes > 0)
   order by
@@ -123,7 +123,7 @@ comment on function rdq.cause_kind(uuid) is
 It is null for a task that has never failed, does not exist, or that you may not see. Errors: RD007.';
 
 -- Decides how a cause stands in a lane. cause_standing() lists the codes.
-create or replace function rdq._finding(known rdq._evidence, moment timestamptz) returns text
+create or replace function rdq._decide_finding(known rdq._evidence, moment timestamptz) returns text
 language plpgsql stable
 as $$
 declare

@@ -9,6 +9,8 @@
 --                        a prepared "select *" would fail.
 --   old calls finish     A call that began before the commit goes on into new private functions. So these keep their
 --                        parameters, result and meaning too, or get a new name; prune.sql keeps the old one for a while.
+--   languages stay       A statement looks up a function's language and "security definer" once, but may read its body
+--                        later. So no function changes either under its name.
 --   the upgrade yields   It takes all its locks before it changes anything, and never waits while it holds one.
 --
 -- The caller says what it will change, in two settings: rdq.upgrade_tables lists the tables that its steps alter or index,

@@ -31,7 +31,7 @@ begin
     ))
     returning d.*
   )
-  select array_agg(rdq._death(l.task_id, l.queue, l.life, 'DEADLINE')) into deaths from late l;
+  select array_agg(rdq._new_death(l.task_id, l.queue, l.life, 'DEADLINE')) into deaths from late l;
   if deaths is not null then
     perform rdq._bury_waiting(deaths);
   end if;

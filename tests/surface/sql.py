@@ -10,9 +10,14 @@ from psycopg.types.numeric import Oid
 from rdq_runner.schema import schema_files
 from tests.surface.facts import PRIVATE
 
-FUNCTIONS = """
-    select p.oid, p.proname as name, p.pronargs - p.pronargdefaults as required,
-      p.proargtypes::regtype[]::text[] as types, coalesce(p.proargnames, '{}') as names,
+# A statement that is under way would run a new body in the old language, or with the old rights.
+MANNER = """
+    (select lanname from pg_language where oid = prolang)
+      || case when prosecdef then ', as its owner' else ', as its caller' end
+"""
+FUNCTIONS = f"""
+    select p.oid, p.proname as name, p.pronargs - p.pronargdefaults as required, {MANNER} as manner,
+      p.proargtypes::regtype[]::text[] as types, coalesce(p.proargnames, '{{}}') as names,
       array(select pg_get_function_arg_default(p.oid, n) from generate_series(1, p.pronargs) n)
         as defaults,
       repeat('setof ', p.proretset::int) || p.prorettype::regtype
@@ -27,9 +32,9 @@ FUNCTIONS = """
     from pg_proc p join pg_type t on t.oid = p.prorettype
     where p.pronamespace = 'rdq'::regnamespace and p.proname !~ '^_'
 """
-PRIVATE_FUNCTIONS = """
+PRIVATE_FUNCTIONS = f"""
     select oid::regprocedure::text, pg_get_function_identity_arguments(oid), pronargdefaults,
-      pg_get_function_result(oid)
+      pg_get_function_result(oid), {MANNER}
     from pg_proc where pronamespace = 'rdq'::regnamespace and proname ~ '^_'
 """
 VIEWS = """
@@ -79,9 +84,10 @@ def facts(dsn):
 def private_facts(dsn):
     """What "create or replace" cannot change of a private function, and old calls rely on."""
     with psycopg.connect(dsn) as db:
-        for name, parameters, defaults, result in db.execute(PRIVATE_FUNCTIONS):
+        for name, parameters, defaults, result, manner in db.execute(PRIVATE_FUNCTIONS):
             yield f"{PRIVATE}{name}: takes ({parameters}), {defaults} with a default"
             yield f"{PRIVATE}{name}: returns {result}"
+            yield f"{PRIVATE}{name}: runs in {manner}"
 
 
 def _front():
@@ -101,6 +107,7 @@ def _signature(db, function):
         [f"{name} {type_}" + (f" = {value}" if value else "") for name, type_, value in parameters],
     )
     yield f"returns {function.result}"
+    yield f"runs in {function.manner}"
     if columns := function.columns or _values(db, COLUMNS, function.relation):
         yield f"columns {len(columns)}"
         yield from _numbered("column", columns)

@@ -76,6 +76,23 @@ def test_a_private_function_may_go_but_not_change_under_its_name(database, db):
     ]
 
 
+@pytest.mark.parametrize(
+    ("collect", "name", "subject"),
+    [(sql.facts, "one", "rdq.one()"), (sql.private_facts, "_one", "private rdq._one()")],
+)
+def test_a_function_keeps_its_language_and_whose_rights_it_has(
+    database, db, collect, name, subject
+):
+    create = f"create or replace function rdq.{name}() returns int"
+    db.execute(f"{create} return 1")
+    before = set(collect(database))
+    db.execute(f"{create} language plpgsql security definer as 'begin return 1; end'")
+
+    assert breaks(before, set(collect(database))) == [
+        f"{subject}: was 'runs in sql, as its caller', now 'runs in plpgsql, as its owner'"
+    ]
+
+
 def released(a: int, b: str = "x"): ...
 def wider(a: int | str, b: object = "x", c=None, *, d=None): ...
 def inserted(a: int, c=None, b: str = "x"): ...

@@ -31,6 +31,7 @@ def main(arguments: Sequence[str]) -> int:
     released_version = _version()
     _put_product_in()
     _rewrite("*.py", expected.MOVED)
+    _rewrite("pgtap_tests/*.sql", expected.MOVED)
     # The tests of the SDKs install the version that these pages name.
     _rewrite("docs/sdks/*.md", {released_version: _version()})
     shutil.copy(expected.__file__, FOLDER / f"{PLUGIN}.py")

@@ -19,8 +19,10 @@ MOVED: Final = {
     "rdq_runner.cluster": "rdq_admin.cluster",
     "rdq_runner.operations": "rdq_admin.operations",
     "rdq_runner.tasks.handlers import HandlersError": "rdq_runner.handlers import HandlersError",
+    "rdq._asked_to_wait": "rdq._requested_wait",
+    "rdq._fingerprint": "rdq._single_fingerprint",
 }
-"""Private modules with a new name, which the tests get. One import would else fail a whole file."""
+"""Private names that have changed. The tests get the new ones, or one would fail a whole file."""
 
 # A test is named by its path below tests/ or pgtap_tests/, and by the start of its function's name.
 PRIVATE: Final = {

@@ -17,7 +17,7 @@ from (values
 ) v (headers, statuses);
 
 select ok(min(w.wait) >= '9:00' and max(w.wait) between '9:02' and '9:05', 'jitter adds minutes to nine hours')
-from (select rdq._asked_to_wait('{"retry_after": 32400}', '1 hour', 0.2, null) from generate_series(1, 100)) w (wait);
+from (select rdq._requested_wait('{"retry_after": 32400}', '1 hour', 0.2, null) from generate_series(1, 100)) w (wait);
 
 select rdq.create_queue('q', '{"backoff_base": 0}');
 select rdq.submit('q', 'h', 'x', error => '{"type": "http.409", "chains": [[{"status": 409, "headers": {"retry-after": "0"}}]]}');

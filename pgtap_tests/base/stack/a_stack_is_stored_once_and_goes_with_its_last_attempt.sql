@@ -13,7 +13,7 @@ select rdq.submit('q', 'h', 'x') as task \gset
 select format($$ select rdq.fail(task_id, claim_token, 'E', 'm', %L, error_class => 'TRANSIENT') from rdq.claim('{q}', 'w') $$, :'stack')
 from generate_series(1, 30) \gexec
 select is(count(*), 30::bigint, 'every attempt keeps its stack') from rdq.history(:'task') where stack = :'stack';
-select is(d.fingerprint, rdq._fingerprint('h', 'E', 'm', :'stack', null), 'the fingerprint is that of the text') from rdq.dead d;
+select is(d.fingerprint, rdq._single_fingerprint('h', 'E', 'm', :'stack', null), 'the fingerprint is that of the text') from rdq.dead d;
 select pg_temp.dead('q', :'stack') as twin, pg_temp.dead('other', :'stack') as stranger \gset
 select is(array_agg(s.queue order by s.queue), '{other,q}', 'each queue stores it once') from rdq.stack s;
 

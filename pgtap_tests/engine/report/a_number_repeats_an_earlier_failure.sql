@@ -25,7 +25,7 @@ select is(
 from unnest(:'ids'::uuid[]) with ordinality t (id, place), rdq.history(t.id) h;
 select is(count(*), 5::bigint, 'and each dead letter of the batch has the fingerprint of its own failure')
 from rdq.dead d, rdq.history(d.task_id) h
-where d.fingerprint = rdq._fingerprint('h', h.error_type, h.message, h.stack, null);
+where d.fingerprint = rdq._single_fingerprint('h', h.error_type, h.message, h.stack, null);
 
 select * from finish();
 rollback;

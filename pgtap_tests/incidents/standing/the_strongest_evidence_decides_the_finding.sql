@@ -5,7 +5,7 @@ select plan(27);
 -- Each case changes this evidence: one dead letter, which failed under v1 at 10:00. It is now 12:00. Times are those of one day.
 create function pg_temp.finding(changes jsonb) returns text
 language sql
-return rdq._finding(jsonb_populate_record(null::rdq._evidence, regexp_replace((
+return rdq._decide_finding(jsonb_populate_record(null::rdq._evidence, regexp_replace((
   '{"dead_letters": 1, "retrying": 0, "failed_at": "10:00", "failed_versions": ["v1"], "old_runners": 0, "was_down": false}' || changes
 )::text, '"([0-9]{2}:[0-9:]+)"', E'"2030-01-01 \\1"', 'g')::jsonb), '2030-01-01 12:00');
 

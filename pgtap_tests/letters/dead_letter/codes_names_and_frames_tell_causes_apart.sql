@@ -46,7 +46,7 @@ insert into sample values
 select plan(count(*)::integer + 3) from sample;
 
 select is(
-  count(distinct rdq._fingerprint(
+  count(distinct rdq._single_fingerprint(
     'h', 'E', case when not s.is_stack then f.content end, case when s.is_stack then f.content end, null
   )) = 1,
   s.is_same, format('%s: %s · %s', translate(s.template, E'\n\t', '  '), s.one, s.other))
@@ -55,8 +55,8 @@ cross join lateral (values (format(s.template, s.one)), (format(s.template, s.ot
 group by s.is_same, s.template, s.one, s.other;
 
 select isnt(
-  rdq._fingerprint('h', 'E', 'refused: 7 Account Closed', '  at f (/a.js:1:2)', null),
-  rdq._fingerprint('h', 'E', 'refused: 7 Account Frozen', '  at f (/a.js:1:2)', null),
+  rdq._single_fingerprint('h', 'E', 'refused: 7 Account Closed', '  at f (/a.js:1:2)', null),
+  rdq._single_fingerprint('h', 'E', 'refused: 7 Account Frozen', '  at f (/a.js:1:2)', null),
   'words with capitals count, also beside frames');
 select is(
   rdq.fingerprint('h', 'E', 'order 42 of ''bob'' failed'),
@@ -64,7 +64,7 @@ select is(
   'a plain message without a stack has the fingerprint of every earlier version');
 select is(
   (
-    select count(rdq._fingerprint('h', 'E', t.content, t.content, null))
+    select count(rdq._single_fingerprint('h', 'E', t.content, t.content, null))
     from unnest(array['"', '''', E'\\', E'\x1f', '("a b c ', '404 ', '=', 'a.', E'\n', '  File "', E'\n\tat ', E'\nCaused by: ']) p (piece)
     cross join lateral repeat(p.piece, 65536 / length(p.piece)) t (content)
   ),

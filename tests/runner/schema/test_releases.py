@@ -209,6 +209,27 @@ def test_work_goes_on_after_an_upgrade(old, commit, worker):
     assert execute(old, "select count(rdq.envelope(id)) = count(*) from rdq.task") == [(True,)]
 
 
+@pytest.mark.parametrize("commit", [commit for commit in VERSIONS if commit != FIRST])
+def test_no_private_function_is_replaced_by_one_in_another_language(old, installed):
+    query = """
+        select oid::regprocedure::text, prolang::text, prosecdef from pg_proc
+        where pronamespace = 'rdq'::regnamespace and proname ~ '^_'"""
+    before, after = ({name: how for name, *how in execute(dsn, query)} for dsn in (old, installed))
+    kept = before.keys() & after.keys()
+    assert kept
+    assert {name for name in kept if before[name] != after[name]} == set()
+
+
+@pytest.mark.parametrize("commit", [FOURTH])
+def test_a_statement_that_has_chosen_a_language_goes_on_across_an_upgrade(old):
+    calls = "select rdq._fingerprint('h', 'E', 'm' || n, null, null) from generate_series(1, 2) n"
+    with psycopg.connect(old) as db, db.cursor("under way") as statement:
+        first = statement.execute(calls).fetchone()
+        with_psql(old)
+        db.execute("select from rdq.queue")  # A new lock makes the session see the new functions.
+        assert [first, statement.fetchone()] == execute(old, calls)
+
+
 @pytest.mark.parametrize("commit", [FOURTH, FIFTH, LATEST])
 def test_keys_trips_and_incidents_go_on_after_an_upgrade(old):
     migrate(old)

@@ -45,7 +45,7 @@ def take_in(db, given):
 
 def alone(db, handler, failure):
     """Return the fingerprint that is read from the whole text of a stack."""
-    query = "select rdq._fingerprint(%s, 'E', rdq._clip_message(%s), %s, null)"
+    query = "select rdq._single_fingerprint(%s, 'E', rdq._clip_message(%s), %s, null)"
     return db.execute(query, [handler, failure["message"], failure["stack"]]).fetchone()[0]
 
 
