@@ -53,7 +53,8 @@ _DUMP: Final = f"""copy (
     union all
     select json_build_object(
       'op', 'death', 'task', e -> 'task_id', 'life', e -> 'redrive_count',
-      'reason', e -> 'dead_reason')
+      'reason', e -> 'dead_reason',
+      'end', (extract(epoch from (e ->> 'at')::timestamptz) * 1000000)::bigint)
     from rdq.task, cast(convert_from(payload, 'UTF8') as jsonb) e
     where queue = '{DEATHS}'
     union all

@@ -40,8 +40,8 @@ SHARES: Final = {"plain": 0.6, QUICK: 0.2, "keyed": 0.06, "limited": 0.1, "stric
 RECOVERY: Final = {
     "recover": {"every": "2 s", "within": "40 s"},
     "ladder": ["50 ms", "6 s"],  # longer than a rest, so that failing tasks are probed too
-    "on_dead": {"queue": DEATHS, "handler": "nobody"},
 }
+ANNOUNCED: Final = {"on_dead": {"queue": DEATHS, "handler": "nobody"}}
 SCRIPTS: Final = {"": 93, "t": 4, "p": 2, "ttt": 0.7, "tptp": 0.3}
 OUTAGES: Final = {"": 50, "t" * 4: 25, "t" * 6: 12, "p": 4, "t" * 5 + "p": 4, "t" * 99: 5}
 """The scripts of the queues that recover. The last is left out in strict lanes."""
@@ -84,6 +84,8 @@ class Workload:
     def turn_on_recovery(self, db: psycopg.Connection) -> None:
         db.execute("select rdq.create_queue(%s)", [DEATHS])
         for queue in RECOVERING:
+            # First, so that every letter which may recover has an event with its time of death.
+            db.execute("select rdq.alter_queue(%s, %s)", [queue, json.dumps(ANNOUNCED)])
             record(self._file, {"op": "recover", "queue": queue, "start": now()})
             db.execute("select rdq.alter_queue(%s, %s)", [queue, json.dumps(RECOVERY)])
 

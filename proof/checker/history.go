@@ -39,7 +39,7 @@ const (
 //	fault    ignored
 //	task     a row of the final tables    queue, lane, key, life; outcome: its status; reason, end: of its death
 //	attempt  a row of the final tables    client, attempt, life, start, end, outcome, class, extra
-//	death    an event of on_dead          life, reason
+//	death    an event of on_dead          life, reason, end
 //
 // A call has a start and an end, and the number of an attempt stands for its claim token. The
 // database reads its clock before it takes its locks, so a row's times are only lower bounds.

@@ -7,6 +7,8 @@ type life struct {
 	attempts []*record
 	spent    int // how many of them have spent the budget
 	beyond   int // the place of the first that came after the budget was spent, or 0
+	// When its first death was announced, or 0. A report ends the attempt some time before it buries the task.
+	diedAt int64
 }
 
 func (t *task) life(number int32, budget int) (l life) {
@@ -22,6 +24,11 @@ func (t *task) life(number int32, budget int) (l life) {
 			l.spent++
 		}
 		l.attempts = append(l.attempts, a)
+	}
+	for _, c := range t.calls {
+		if c.Op == "death" && c.Life == number && (l.diedAt == 0 || c.End < l.diedAt) {
+			l.diedAt = c.End
+		}
 	}
 	return l
 }
@@ -69,7 +76,7 @@ func (l life) hasForbidden(recoversFrom int64) bool {
 			return true
 		case i > 0 && l.attempts[i-1].Class == "PERMANENT":
 			return true
-		case isLetter && (l.attempts[l.beyond-1].Outcome != "FAILED" || l.attempts[l.beyond-1].End < recoversFrom):
+		case isLetter && (l.attempts[l.beyond-1].Outcome != "FAILED" || l.diedAt < recoversFrom):
 			return true
 		case isLetter && vanished >= vanishLimit:
 			return true

@@ -280,6 +280,8 @@ func TestRecoveryAddsAttemptsOnlyWhereItMay(t *testing.T) {
 		"it is cancelled while out":  {meets(record{Op: "cancel"}), nil},
 		"the queue does not recover": {func(s *story) { s.setting.Queue = "other" }, []rule{forbidden}},
 		"it died before the setting": {func(s *story) { s.setting.Start = 25 }, []rule{forbidden}},
+		"it was buried just after":   {func(s *story) { s.setting.Start = 23 }, nil},
+		"its death was not told":     {func(s *story) { s.event.Life = 1 }, []rule{forbidden}},
 		"it died of a crash":         {func(s *story) { s.attempts[1].Outcome = "LEASE_EXPIRED" }, []rule{forbidden}},
 		"its probe vanished once":    {thenSucceeds(func(s *story) { s.attempts[2].Outcome = "LEASE_EXPIRED" }), nil},
 		"its probe failed for good":  {thenSucceeds(func(s *story) { s.attempts[2].Class = "PERMANENT" }), []rule{forbidden}},
@@ -294,7 +296,7 @@ func TestRecoveryAddsAttemptsOnlyWhereItMay(t *testing.T) {
 			s := story{
 				setting: &record{Op: "recover", Start: 1},
 				row:     &record{Op: "task", Outcome: "DEAD", Reason: "EXHAUSTED", End: 22},
-				event:   &record{Op: "death", Reason: "EXHAUSTED"},
+				event:   &record{Op: "death", Reason: "EXHAUSTED", End: 24},
 			}
 			for n := range int32(3) {
 				at := int64(10 + 10*n)
