@@ -108,6 +108,8 @@ def main() -> int:
     options = options_of(sys.argv[1:])
     failed = False
     if not options.render:
+        if not cases_of(options):
+            sys.exit(f"no variant of these workloads matches: {', '.join(options.variant)}")
         if not options.append:
             options.results.unlink(missing_ok=True)
         samples: list[Sample] = []

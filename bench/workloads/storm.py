@@ -42,7 +42,7 @@ def cases(options: Options) -> Sequence[Case]:
         return Case("retry storm", variant, requires, run, peers, rounds=rounds)
 
     many = 10 * (options.tasks or TASKS)
-    long = f"to success, {CONCURRENCY} coroutines, {many:,} tasks"
+    long = f"to success, {CONCURRENCY} coroutines, tenfold"
     return [
         case(f"to success, {CONCURRENCY} threads", "storm"),
         case(f"to success, {CONCURRENCY} coroutines", "storm async", CONCURRENCY, (Works, Peer)),

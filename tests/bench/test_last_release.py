@@ -74,7 +74,17 @@ def test_a_variant_is_chosen_by_its_whole_name_or_else_by_a_part():
     ]
 
 
-@pytest.mark.parametrize("word", ["away", "100 ms", "20,000 tasks", "stack sent once", "1 MiB"])
+def test_a_variant_that_matches_nothing_is_refused_and_keeps_the_results(tmp_path, monkeypatch):
+    (results := tmp_path / "results.jsonl").write_text("earlier")
+    monkeypatch.setattr(sys, "argv", ["bench", "--variant=nothing", f"--results={results}"])
+
+    with pytest.raises(SystemExit, match="no variant of these workloads matches: nothing"):
+        main()
+
+    assert results.read_text() == "earlier"
+
+
+@pytest.mark.parametrize("word", ["away", "100 ms", "tenfold", "stack sent once", "1 MiB"])
 def test_the_usual_run_leaves_out_a_variant_that_is_on_request(word):
     named = "--only drain-runner --only storm --only failures --only memory"
 
