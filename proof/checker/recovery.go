@@ -7,7 +7,8 @@ type life struct {
 	attempts []*record
 	spent    int // how many of them have spent the budget
 	beyond   int // the place of the first that came after the budget was spent, or 0
-	// When its first death was announced, or 0. A report ends the attempt some time before it buries the task.
+	// The time of the death that was announced before that attempt, or 0.
+	// A report ends an attempt some time before it buries the task, so the attempts do not show it.
 	diedAt int64
 }
 
@@ -26,7 +27,7 @@ func (t *task) life(number int32, budget int) (l life) {
 		l.attempts = append(l.attempts, a)
 	}
 	for _, c := range t.calls {
-		if c.Op == "death" && c.Life == number && (l.diedAt == 0 || c.End < l.diedAt) {
+		if c.Op == "death" && c.Life == number && l.beyond > 0 && c.End <= l.attempts[l.beyond].Start {
 			l.diedAt = c.End
 		}
 	}

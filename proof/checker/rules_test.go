@@ -282,6 +282,7 @@ func TestRecoveryAddsAttemptsOnlyWhereItMay(t *testing.T) {
 		"it died before the setting": {func(s *story) { s.setting.Start = 25 }, []rule{forbidden}},
 		"it was buried just after":   {func(s *story) { s.setting.Start = 23 }, nil},
 		"its death was not told":     {func(s *story) { s.event.Life = 1 }, []rule{forbidden}},
+		"only a later death is told": {func(s *story) { s.setting.Start, s.event.End, s.event.Reason = 25, 33, "PERMANENT" }, []rule{forbidden}},
 		"it died of a crash":         {func(s *story) { s.attempts[1].Outcome = "LEASE_EXPIRED" }, []rule{forbidden}},
 		"its probe vanished once":    {thenSucceeds(func(s *story) { s.attempts[2].Outcome = "LEASE_EXPIRED" }), nil},
 		"its probe failed for good":  {thenSucceeds(func(s *story) { s.attempts[2].Class = "PERMANENT" }), []rule{forbidden}},
