@@ -18,20 +18,25 @@ def test_the_newest_section_of_the_changelog_names_each_change(quotation):
 
 
 @pytest.mark.parametrize(
-    ("name", "holds", "is_accepted"),
+    ("file", "name", "holds", "is_accepted"),
     [
-        ("test_listed", False, True),
-        ("test_listed", True, False),
-        ("test_other", False, False),
-        ("test_other", True, True),
+        ("test_old.py", "test_listed", False, True),
+        ("test_old.py", "test_listed", True, False),
+        ("test_old.py", "test_other", False, False),
+        ("test_old.py", "test_other", True, True),
+        ("sql/model/test_old.py", "test_listed", False, True),
+        ("sql/model/test_old.py", "test_listed", True, True),
+        ("sql/model/test_old.py", "test_other", False, False),
     ],
 )
-def test_a_listed_test_must_fail_and_any_other_must_pass(tmp_path, name, holds, is_accepted):
+def test_a_listed_test_must_fail_unless_it_is_generated_and_any_other_must_pass(
+    tmp_path, file, name, holds, is_accepted
+):
     shutil.copy(expected.__file__, tmp_path / "conftest.py")
     with (tmp_path / "conftest.py").open("a") as plugin:
-        plugin.write("PRIVATE['a reason'] = ('test_old.py::test_listed',)\n")
-    (tmp_path / "tests").mkdir()
-    (tmp_path / "tests/test_old.py").write_text(f"def {name}(): assert {holds}")
+        plugin.write(f"PRIVATE['a reason'] = ('{file}::test_listed',)\n")
+    (tmp_path / "tests/sql/model").mkdir(parents=True)
+    (tmp_path / "tests" / file).write_text(f"def {name}(): assert {holds}")
     command = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "--rootdir=."]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
     assert done.returncode == (0 if is_accepted else 1), done.stdout

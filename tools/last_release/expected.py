@@ -5,7 +5,8 @@ Any other failure is a break, so mend the product. Empty the three tables when
 `history.LAST_RELEASE` moves on.
 
 This is also a plugin of pytest for the release's tests, so it imports nothing of today's tools.
-A test that is listed here must fail, so that no excuse outlives its reason.
+A test that is listed here must fail, so that no excuse outlives its reason. Only one that plays
+generated cases may also pass.
 """
 
 from typing import Final
@@ -131,6 +132,8 @@ CHANGED: Final = {
     "says `routine` instead of `function`": ("watch/doctor/grants_that_do_not_hold_are_found.sql",),
 }
 
+_GENERATED: Final = "tests/sql/model/"
+"""The ids of tasks are random, so even a seeded run there may not meet the change."""
 _PGTAP: Final = "tests/sql/test_pgtap.py::test_usual[pgtap_tests/"
 
 
@@ -147,4 +150,5 @@ def excuse(test_id: str) -> str | None:
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if reason := excuse(item.nodeid):
-            item.add_marker(pytest.mark.xfail(reason=reason, strict=True))
+            must_fail = not item.nodeid.startswith(_GENERATED)
+            item.add_marker(pytest.mark.xfail(reason=reason, strict=must_fail))
