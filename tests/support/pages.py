@@ -12,6 +12,10 @@ from typing import Any
 
 import psycopg
 
+ONE_SESSION = ("--pool-size", "1")
+"""For a server whose pages are counted. Each session reads pages to make its plans, and how many
+sessions a larger pool opens is a matter of timing."""
+
 # The tables, the tables of their long values, and the indexes of both.
 _OF_THIS_SESSION = """
 with heap as (

@@ -51,7 +51,7 @@ def test_a_flood_can_be_narrowed_redriven_slowly_and_purged(site: Site, tmp_path
         assert client.get("/dead-letters/newest?next=//example.org&since=1m").url.path == "/"
 
     (tmp_path / "sitecustomize.py").write_text(_KEEP_COUNTS)
-    with site.serve(env={**ENVIRONMENT, "PYTHONPATH": str(tmp_path)}) as api:
+    with site.serve(*pages.ONE_SESSION, env={**ENVIRONMENT, "PYTHONPATH": str(tmp_path)}) as api:
         client = visitor(api, "operator")
         assert "Preview redrive of 10,000" in words(client.get(link(too_much, "Only the newest")))
         moment = site.value("select max(dead_at) - interval '0.1 seconds' from rdq.dead")

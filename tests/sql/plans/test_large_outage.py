@@ -82,7 +82,8 @@ def _load(site: Site, path: str) -> tuple[str, int]:
     """Return the words of a page, and the pages of the database that a new server reads for it."""
     timeout = Settings.statement_timeout if FULL else 60
     before = pages.of_all_sessions(site.db)
-    with site.serve("--statement-timeout", str(timeout), env=ENVIRONMENT) as console:
+    options = (*pages.ONE_SESSION, "--statement-timeout", str(timeout))
+    with site.serve(*options, env=ENVIRONMENT) as console:
         ada, began = visitor(console, "operator", "inspector"), time.monotonic()
         shown = words(ada.get(path).raise_for_status())
         seconds = time.monotonic() - began

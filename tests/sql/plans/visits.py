@@ -81,7 +81,7 @@ def check_console(site: Site) -> None:
     with site.serve("--upkeep"):
         wait_until(lambda: site.value("select count(*) from rdq.queue_count"))
     site.db.execute("update rdq.queue_count set took = '1 minute'")  # good for the whole test
-    with site.serve("--statement-timeout", "60", env=ENVIRONMENT) as api:
+    with site.serve(*pages.ONE_SESSION, "--statement-timeout", "60", env=ENVIRONMENT) as api:
         addresses = {path: path.format(**names) for path in BUFFERS}
         # Each visitor has a new role, for which nothing is cached.
         times = {p: visit(visitor(api, "operator"), addresses[p]) for p in BUFFERS if FULL}
