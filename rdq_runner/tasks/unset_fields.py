@@ -47,8 +47,10 @@ class _Member(NamedTuple):
     def unset(self) -> None:
         if self.model is not None:
             self.model.model_fields_set.discard(self.name)
-            # To an older model, a new field is an extra, and those always count as set.
-            (self.model.model_extra or {}).pop(self.name, None)
+            # Pydantic dumps an extra field even with exclude_unset. A value must not be lost, but
+            # a null that nobody has set would make a partial update erase something.
+            if self.written is None:
+                (self.model.model_extra or {}).pop(self.name, None)
 
     def checksum(self) -> int:
         return zlib.crc32(_canonical(self.written).encode())

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from decimal import Decimal
 from enum import StrEnum
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 from uuid import UUID, uuid4
 
 import pytest
@@ -187,11 +187,39 @@ def test_they_are_found_whatever_classes_the_producer_and_the_reader_have(rdq):
 
     @handlers.function("f", queue="q", connection=pytest.fail)
     def update(changes: RootModel[dict[int, Older]]):
-        got.append(applied(changes))
+        for key, each in changes.root.items():
+            got.append((key, each.model_dump(include=each.model_fields_set)))
 
     rdq.submit("q", "f", {"changes": {10: Contact(name=None), 9: Contact(email=None)}})
     rdq.run_one(handlers)
-    assert got == [{10: {"name": None}, 9: {"mail": None}}]
+    assert got == [(10, {"name": None}), (9, {"mail": None})]
+
+
+@pytest.mark.parametrize("extra", ["allow", "ignore"])
+def test_no_value_is_lost_and_no_null_is_invented_between_models_that_differ(retried, extra):
+    values = [None, None, 0, 19, False, "", "EUR", [], [None], {"a": None}]
+    nestings = [
+        (lambda kind: kind, lambda it: it, lambda it: it),
+        (lambda kind: list[kind], lambda it: [it, it], lambda it: it[1]),
+        (lambda kind: dict[str, kind], lambda it: {"a": it}, lambda it: it["a"]),
+    ]
+    for seed in range(40):
+        draw = random.Random(seed)
+        defaults, others, passed = ({n: draw.choice(values) for n in "abcdefgh"} for _ in range(3))
+        declared = some(draw, **{name: (Any, value) for name, value in others.items()})
+        writer = create_model("Writer", **{name: (Any, value) for name, value in defaults.items()})
+        reader = create_model("Reader", __config__={"extra": extra}, **declared)
+        passed = some(draw, **passed)
+        around, wrapped, inner = draw.choice(nestings)
+
+        got = inner(retried(wrapped(writer(**passed)), kind=around(writer), later=around(reader)))
+
+        read = {n: v for n, v in (defaults | passed).items() if extra == "allow" or n in declared}
+        unset = read.keys() - passed.keys()
+        absent = {name for name in unset - declared.keys() if read[name] is None}
+        assert got.model_dump() == {name: read[name] for name in read.keys() - absent}, seed
+        assert got.model_fields_set == read.keys() - unset, seed
+        assert applied(got).keys() == read.keys() - absent - (unset & declared.keys()), seed
 
 
 def test_what_cannot_be_noted_is_refused_before_the_work():
