@@ -91,6 +91,11 @@ _REFUSALS: Final = {
 _VARIABLES: Final = ("PGHOST", "PGHOSTADDR", "PGPORT", "PGDATABASE", "PGSERVICE")
 
 
+def is_mistake(error: BaseException) -> bool:
+    """Whether the error of any driver shows a mistake, such as a wrong password."""
+    return isinstance(error, Misconfigured) or bool(re.search("|".join(_REFUSALS), str(error)))
+
+
 @contextmanager
 def diagnosed(dsn: object, *, has_worked: bool = False) -> Iterator[None]:
     """Explain why the block cannot open a connection, unless the reason is an outage.

@@ -17,6 +17,7 @@ from contextlib import (
     AbstractContextManager,
     AsyncExitStack,
     contextmanager,
+    nullcontext,
     suppress,
 )
 from functools import partial
@@ -25,6 +26,9 @@ from typing import Any, Final, LiteralString, NamedTuple, TypeVar
 import psycopg
 from psycopg.rows import tuple_row
 
+from rdq_runner.producers.libraries import PSYCOPG_POOLS, SESSIONS, database_of, is_instance
+from rdq_runner.producers.outage_errors import is_read_only
+from rdq_runner.producers.outages import FailedCall, note_commit
 from rdq_runner.producers.own_connection import OwnConnection
 
 S = TypeVar("S")
@@ -37,11 +41,41 @@ class Statement(NamedTuple):
     """A query with the named placeholders of psycopg, and their values.
 
     :param pool_seconds: how long to wait for a pool of asyncpg. Other pools have their own limit.
+    :param call: the failed call that it stores. Only such a statement is repeated in an outage.
+    :param once_accepted: other parameters, for a repeat after a commit whose answer was lost.
     """
 
     query: LiteralString
     parameters: Mapping[str, Any]
     pool_seconds: float | None = None
+    call: FailedCall | None = None
+    once_accepted: Mapping[str, Any] | None = None
+
+    def begin(self) -> "Statement":
+        """Note that a try has got its connection, and return what it must send."""
+        if self.call:
+            self.call.is_connected = True
+            if self.call.is_accepted and self.once_accepted:
+                return self._replace(parameters=self.once_accepted)
+        return self
+
+    def answered(self, rows: Rows) -> Rows:
+        """Note the rows of a try before it commits, and return them."""
+        if self.call and any(task_id for (task_id,) in rows):
+            self.call.is_accepted = True
+        return rows
+
+    def forbid_repeat(self) -> None:
+        """Note that the transaction is the caller's."""
+        if self.call:
+            self.call.may_repeat = False
+
+    def needs_new_session(self, error: BaseException) -> bool:
+        """Whether to close the connection, since it may stay read-only when new ones can write.
+
+        Close it before any rollback. Only then does a pooler drop its own connection to the server.
+        """
+        return bool(self.call and self.call.may_repeat and is_read_only(error))
 
     def written(self, placeholder: Callable[[str], str]) -> str:
         """Return the query with the placeholders of another library, made from their names."""
@@ -100,10 +134,10 @@ def async_sender(connection: object) -> AsyncSender:
     raise _unknown(connection, "psycopg, SQLAlchemy or asyncpg")
 
 
-def is_instance(value: object, *paths: str) -> bool:
-    """Whether a value is of one of these classes, whose modules need not be installed."""
-    names = (path.rpartition(".") for path in paths)
-    return any(isinstance(value, getattr(sys.modules.get(at), name, ())) for at, _, name in names)
+def is_source(connection: object) -> bool:
+    """Whether rdq gets a connection from it and commits, instead of joining a transaction."""
+    is_known = _find(_SENDERS, connection) or _find(_ASYNC_SENDERS, connection)
+    return not is_known or bool(database_of(connection))
 
 
 def _find(senders: Mapping[str, S], connection: object) -> S | None:
@@ -142,24 +176,63 @@ def _check_dsn(dsn: str) -> None:
         raise TypeError(f"connection must be a connection or its string, but {error}") from None
 
 
+def _committed(source: object, statement: Statement, commit: Callable[[], Rows]) -> Rows:
+    rows = statement.call.store(source, commit) if statement.call else commit()
+    note_commit(source)
+    return rows
+
+
+async def _committed_async(
+    source: object, statement: Statement, commit: Callable[[], Awaitable[Rows]]
+) -> Rows:
+    async def noted() -> Rows:
+        rows = await commit()
+        note_commit(source)  # also if the caller was cancelled
+        return rows
+
+    return await (statement.call.store_async(source, noted) if statement.call else noted())
+
+
 def _own(dsn: str, statement: Statement) -> Rows:
-    return OwnConnection.to(dsn).commit(partial(_psycopg, statement=statement))
+    commit = partial(OwnConnection.to(dsn).commit, partial(_on_own, statement), statement.call)
+    return _committed(dsn, statement, commit)
 
 
 async def _own_async(dsn: str, statement: Statement) -> Rows:
-    return await OwnConnection.to(dsn).commit_async(partial(_psycopg, statement=statement))
+    work = partial(_on_own, statement)
+    commit = partial(OwnConnection.to(dsn).commit_async, work, statement.call)
+    return await _committed_async(dsn, statement, commit)
+
+
+def _on_own(statement: Statement, connection: Any) -> Rows:
+    try:
+        return statement.answered(_psycopg(connection, statement.begin()))
+    except psycopg.Error as error:
+        if statement.needs_new_session(error):
+            connection.close()
+        raise
+
+
+def _is_callers(returned: Any) -> bool:
+    """Whether a function has returned what the caller is using, so that it has no other to give."""
+    if is_instance(returned, *SESSIONS):
+        return bool(returned.in_transaction())
+    if is_instance(returned, "asyncpg.Connection"):
+        return bool(returned.is_closed())
+    if is_instance(returned, "psycopg.BaseConnection", "psycopg2.extensions.connection"):
+        return bool(returned.closed)
+    return isinstance(returned, nullcontext) and not is_source(returned.enter_result)
 
 
 def _is_open_pool(returned: Any) -> bool:
     """Whether it is the application's to close. A pool that is not open yet was made for us."""
     if is_instance(returned, "asyncpg.Pool"):
         return bool(returned._initialized)  # nothing public tells an empty pool from a new one
-    pools = ("psycopg_pool.ConnectionPool", "psycopg_pool.AsyncConnectionPool")
-    return is_instance(returned, *pools) and not returned.closed
+    return is_instance(returned, *PSYCOPG_POOLS) and not returned.closed
 
 
 def _opened(open_one: Any, statement: Statement) -> Rows:
-    return _returned(open_one(), statement)
+    return _committed(open_one, statement, lambda: _returned(open_one(), statement))
 
 
 def _returned(returned: Any, statement: Statement) -> Rows:
@@ -168,19 +241,39 @@ def _returned(returned: Any, statement: Statement) -> Rows:
         returned = returned()
     if _is_open_pool(returned) or not isinstance(returned, AbstractContextManager):
         return send(returned, statement)
+    if _is_callers(returned):
+        statement.forbid_repeat()
+    if is_instance(returned, "psycopg2.extensions.connection"):
+        return _commit(returned, statement)  # its block would hide why the connection was closed
     with returned as connection:
         if sender(connection) not in (_psycopg, _psycopg2, _sqlalchemy, _session):
             return send(connection, statement)
         # The end of the block may roll back, as with contextlib.closing, or do nothing at all.
-        try:
-            rows = send(connection, statement)
-            with _unless_in_block():
-                connection.commit()
-        except BaseException:
-            with suppress(Exception):  # the first error says more
-                connection.rollback()
-            raise
+        return _commit(connection, statement)
+
+
+def _commit(connection: Any, statement: Statement) -> Rows:
+    try:
+        with _explicit_transaction(connection, statement):
+            try:
+                rows = statement.answered(send(connection, statement.begin()))
+            except Exception as error:
+                if statement.needs_new_session(error):
+                    getattr(connection, "invalidate", connection.close)()
+                raise
+        with _unless_in_block():
+            connection.commit()
+    except BaseException:
+        with suppress(Exception):  # the first error says more
+            connection.rollback()
+        raise
     return rows
+
+
+def _explicit_transaction(connection: Any, statement: Statement) -> Any:
+    """Return a block in which a failed call gets its rows before it commits, also in autocommit."""
+    is_needed = isinstance(connection, psycopg.BaseConnection) and connection.autocommit
+    return connection.transaction() if statement.call and is_needed else nullcontext()
 
 
 def _blocks(returned: object) -> bool:
@@ -190,6 +283,10 @@ def _blocks(returned: object) -> bool:
 
 
 async def _opened_async(open_one: Any, statement: Statement) -> Rows:
+    return await _committed_async(open_one, statement, partial(_try_async, open_one, statement))
+
+
+async def _try_async(open_one: Any, statement: Statement) -> Rows:
     connection = open_one()
     if inspect.isawaitable(connection) and not isinstance(connection, AbstractAsyncContextManager):
         connection = await connection
@@ -198,6 +295,8 @@ async def _opened_async(open_one: Any, statement: Statement) -> Rows:
         return await asyncio.to_thread(_returned, connection, statement)
     if is_instance(connection, "sqlalchemy.ext.asyncio.async_scoped_session"):
         connection = connection()
+    if _is_callers(connection):
+        statement.forbid_repeat()
     async with AsyncExitStack() as stack:
         if is_instance(connection, "asyncpg.Connection"):
             stack.push_async_callback(connection.close)
@@ -206,16 +305,47 @@ async def _opened_async(open_one: Any, statement: Statement) -> Rows:
                 connection = await stack.enter_async_context(connection)
         elif isinstance(connection, AbstractAsyncContextManager) and not _is_open_pool(connection):
             connection = await stack.enter_async_context(connection)
-        if async_sender(connection) not in (_psycopg_async, _sqlalchemy_async, _session_async):
-            return await send_async(connection, statement)
-        try:
-            rows = await send_async(connection, statement)
-            with _unless_in_block():
-                await connection.commit()
-        except BaseException:
-            with suppress(Exception):
-                await connection.rollback()
-            raise
+        if async_sender(connection) in (_psycopg_async, _sqlalchemy_async, _session_async):
+            return await _commit_async(connection, statement)
+        if statement.call and is_instance(connection, "asyncpg.Connection"):
+            return await _commit_asyncpg(connection, statement)
+        return await send_async(connection, statement)
+
+
+async def _commit_async(connection: Any, statement: Statement) -> Rows:
+    try:
+        async with _explicit_transaction(connection, statement):
+            try:
+                rows = statement.answered(await send_async(connection, statement.begin()))
+            except Exception as error:
+                if statement.needs_new_session(error):
+                    await getattr(connection, "invalidate", connection.close)()
+                raise
+        with _unless_in_block():
+            await connection.commit()
+    except BaseException:
+        with suppress(Exception):
+            await connection.rollback()
+        raise
+    return rows
+
+
+async def _commit_asyncpg(connection: Any, statement: Statement) -> Rows:
+    """Store a failed call in an explicit transaction, to get its rows before it commits."""
+    is_ours = not connection.is_in_transaction()
+    try:
+        if is_ours:
+            await connection.execute("begin")
+        rows = statement.answered(await _asyncpg(connection, statement.begin()))
+        if is_ours:
+            await connection.execute("commit")
+    except BaseException as error:
+        with suppress(Exception):
+            if statement.needs_new_session(error):
+                connection.terminate()
+            elif is_ours:
+                await connection.execute("rollback")
+        raise
     return rows
 
 
@@ -248,6 +378,7 @@ def _psycopg2(connection: Any, statement: Statement) -> Rows:
 
 def _django(connection: Any, statement: Statement) -> Rows:
     _require_postgresql(connection.vendor)
+    statement.forbid_repeat()
     return _on_cursor(connection.cursor(), statement)
 
 

@@ -20,9 +20,10 @@ from dataclasses import dataclass
 from functools import wraps
 from typing import Any, Final, ParamSpec, TypeVar, Unpack, cast
 
-from rdq_runner.producers.connections import async_sender, is_instance, sender
+from rdq_runner.producers.connections import async_sender, sender
 from rdq_runner.producers.guarded_work import GuardedWork, check_route
 from rdq_runner.producers.handed import Handed, in_place_of_result
+from rdq_runner.producers.outage_errors import is_pool_timeout
 from rdq_runner.producers.submit import NewCall, Payload, TaskOptions, check_names
 from rdq_runner.tasks.http_errors import with_responses
 from rdq_runner.tasks.outcomes import UNSENT, ErrorClass, Failure, describe, strictest
@@ -35,11 +36,6 @@ LONGEST_PAUSE_SECONDS: Final = 2.0
 """The longest pause between two calls in the process. Longer waits belong in the database."""
 
 _ABORTED: Final = "25P02"
-_POOL_TIMEOUTS: Final = (
-    "psycopg_pool.PoolTimeout",
-    "sqlalchemy.exc.TimeoutError",
-    "builtins.TimeoutError",
-)
 
 
 @dataclass(slots=True)
@@ -325,7 +321,7 @@ def _explained() -> Iterator[None]:
                 " the code that may fail in a savepoint, such as connection.transaction(),"
                 " session.begin_nested() or transaction.atomic(), or give rdq a connection string."
             )
-        elif is_instance(error, *_POOL_TIMEOUTS):
+        elif is_pool_timeout(error):
             error.add_note(
                 "rdq got no connection in time to store the failed call. If each caller holds one"
                 " of this pool, none is left in an outage: give rdq a connection string instead."

@@ -7,19 +7,19 @@ server. The submits of a process take turns on one connection instead.
 A submit may wait for a lock, even for one of a caller that waits for its turn. And one connection
 may be too slow for a burst. So while callers wait, another is opened each second. Only one is kept.
 
-A statement is never sent twice. The kept connection is checked before each, and replaced if the
+No statement is sent twice here. The kept connection is checked before each, and replaced if the
 server has restarted, or is no longer the primary.
 """
 
 import asyncio
 import atexit
+import math
 import os
 import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from functools import lru_cache
 from typing import Final, TypeVar
 
 import psycopg
@@ -27,9 +27,11 @@ from psycopg.pq import TransactionStatus
 
 from rdq_runner.database import conninfo
 from rdq_runner.database.connector import Connector
-from rdq_runner.database.sessions import CHECK_SECONDS, CONNECT_SECONDS
+from rdq_runner.database.sessions import CHECK_SECONDS, CONNECT_SECONDS, LEAST_CONNECT_SECONDS
 from rdq_runner.database.timers import Timer, Timers
 from rdq_runner.database.watchdog import PATIENCE_SECONDS, Connection, Watch
+from rdq_runner.producers.libraries import without_password
+from rdq_runner.producers.outages import FailedCall
 
 R = TypeVar("R")
 
@@ -46,8 +48,6 @@ class _Process:
         self.id = os.getpid()
         self.connections: dict[str, OwnConnection] = {}
         self.timers = Timers("rdq-watchdog")
-        # Not the loop's own executor, whose threads may all be waiting for the partner.
-        self.threads = ThreadPoolExecutor(MOST_CONNECTIONS, "rdq-submit")
 
 
 # By process id, so that a fork neither uses nor closes the sockets and locks of its parent.
@@ -63,6 +63,7 @@ class OwnConnection:
         self._process = process
         self._changed = threading.Condition()
         self._idle: tuple[Connection, Timer] | None = None
+        self._threads = _new_threads()
         self._lent = 0
         self._opened_at = self._committed_at = float("-inf")
 
@@ -73,23 +74,26 @@ class OwnConnection:
         :raises psycopg.ProgrammingError: `dsn` is malformed.
         """
         process = _processes.get(os.getpid()) or _processes.setdefault(os.getpid(), _Process())
-        known, key = process.connections, _without_password(str(dsn))
+        known, key = process.connections, without_password(str(dsn))
         own = known.get(key) or known.setdefault(key, cls(dsn, process))
         own._dsn = dsn
         return own
 
-    def commit(self, work: Callable[[Connection], R]) -> R:
-        """Call `work` in a transaction of its own."""
-        return self._commit(work, time.monotonic())
+    def commit(self, work: Callable[[Connection], R], call: FailedCall | None = None) -> R:
+        """Call `work` in a transaction of its own. A failed call limits the wait for that."""
+        return self._commit(work, call, time.monotonic())
 
-    async def commit_async(self, work: Callable[[Connection], R]) -> R:
+    async def commit_async(
+        self, work: Callable[[Connection], R], call: FailedCall | None = None
+    ) -> R:
         """Do the same as `commit` in a thread, which goes on if the caller is cancelled."""
         try:
-            done = self._process.threads.submit(self._commit, work, time.monotonic())
+            done = self._threads.submit(self._commit, work, call, time.monotonic())
         except RuntimeError:
             if threading.main_thread().is_alive():
                 raise
-            return self.commit(work)  # executors end with the main thread, but its process may not
+            # Executors end with the main thread, but its process may not.
+            return self.commit(work, call)
         return await asyncio.shield(asyncio.wrap_future(done))
 
     def close(self) -> None:
@@ -99,25 +103,36 @@ class OwnConnection:
         with self._changed:
             if connection := self._take_idle():
                 connection.close()
+                self._threads = _new_threads()  # those of the old one end when it is collected
 
-    def _commit(self, work: Callable[[Connection], R], asked_at: float) -> R:
-        self._process.timers.start()
+    def _commit(
+        self, work: Callable[[Connection], R], call: FailedCall | None, asked_at: float
+    ) -> R:
+        def seconds_left() -> float:
+            waited = time.monotonic() - max(asked_at, self._committed_at)
+            return max(patience - waited, LEAST_CONNECT_SECONDS) if call else math.inf
+
+        patience = max(call.seconds_left, LEAST_CONNECT_SECONDS) if call else PATIENCE_SECONDS
+        timers = self._process.timers
+        timers.start()
         while True:
-            connection = self._await_turn(asked_at)
+            connection = self._await_turn(asked_at, patience)
             try:
-                if connection := self._checked(connection) or self._connect():
-                    connection.watch = Watch(self._process.timers, PATIENCE_SECONDS)
+                if connection := self._checked(connection) or self._connect(seconds_left()):
+                    # A pooler that has lost its server accepts a connection, and holds up "begin".
+                    connection.watch = Watch(timers, min(seconds_left(), PATIENCE_SECONDS))
                     with connection.transaction():
+                        connection.watch = Watch(timers, PATIENCE_SECONDS)
                         result = work(connection)
                     self._committed_at = time.monotonic()
                     return result
             finally:
                 self._end_turn(connection)
 
-    def _await_turn(self, asked_at: float) -> Connection | None:
+    def _await_turn(self, asked_at: float, patience: float) -> Connection | None:
         """Return the kept connection, or None if the caller may open one."""
         with self._changed:
-            while (now := time.monotonic()) < max(asked_at, self._committed_at) + PATIENCE_SECONDS:
+            while (now := time.monotonic()) < max(asked_at, self._committed_at) + patience:
                 is_stuck = now >= max(asked_at, self._opened_at) + STUCK_SECONDS
                 if self._idle or not self._lent or (is_stuck and self._lent < MOST_CONNECTIONS):
                     self._lent += 1
@@ -125,7 +140,7 @@ class OwnConnection:
                     return self._take_idle()
                 self._changed.wait(STUCK_SECONDS)
         raise psycopg.OperationalError(
-            f"nothing was submitted: for {PATIENCE_SECONDS:g} s, rdq's connection was busy with"
+            f"nothing was submitted: for {patience:.3g} s, rdq's connection was busy with"
             " other submits that wait for the database"
         )
 
@@ -157,12 +172,18 @@ class OwnConnection:
             connection.close()
         return None
 
-    def _connect(self) -> Connection | None:
+    def _connect(self, seconds: float) -> Connection | None:
         """Return a new connection, or None if the caller should wait for that of another."""
         try:
             with self._connector.connecting():
-                connection = Connection.connect(**self._connector.parameters())
-        except psycopg.OperationalError:
+                parameters = self._connector.parameters()
+                # A timeout from the connection string is a text, and stays.
+                if seconds < CONNECT_SECONDS == parameters["connect_timeout"]:
+                    parameters["connect_timeout"] = math.ceil(seconds)
+                connection = Connection.connect(**parameters)
+        except psycopg.OperationalError as error:
+            if seconds < math.inf and isinstance(error, psycopg.errors.ConnectionTimeout):
+                raise  # a failed call tries again by itself, and tells the others of the outage
             if self._lent > 1 or self._idle:  # the server may only be full
                 return None
             raise
@@ -170,10 +191,10 @@ class OwnConnection:
         return connection
 
 
-@lru_cache
-def _without_password(dsn: str) -> str:
-    """Return what names the database and the role. A password may be new for each submit."""
-    return repr([pair for pair in conninfo.parameters(dsn).items() if pair[0] != "password"])
+def _new_threads() -> ThreadPoolExecutor:
+    # Not the loop's own executor, whose threads may all be waiting for the partner. Each database
+    # has one, so that a database that hangs does not hold up the others.
+    return ThreadPoolExecutor(MOST_CONNECTIONS, "rdq-submit")
 
 
 @atexit.register

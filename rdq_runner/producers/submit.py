@@ -21,7 +21,9 @@ from uuid import UUID
 
 from rdq_runner.database.functions import SUBMIT, SUBMIT_MANY, SUBMIT_PLAIN
 from rdq_runner.producers import tracing
-from rdq_runner.producers.connections import Rows, Statement, send, send_async
+from rdq_runner.producers.call_ids import new_id
+from rdq_runner.producers.connections import Rows, Statement, is_source, send, send_async
+from rdq_runner.producers.outages import FailedCall
 from rdq_runner.tasks import payload_types, unset_fields
 from rdq_runner.tasks.batches import stacks_once
 from rdq_runner.tasks.outcomes import describe
@@ -129,6 +131,9 @@ def submit(
     rdq opens up to seven more. A submit gives up after 30 seconds without an answer, or if it waits
     for its turn and no other has succeeded for that long.
 
+    A task with an `error` is a failed call. If rdq commits it, it waits through the first 30
+    seconds in which the database is down or read-only. Other submits try once.
+
     The SQLSTATE of an error is ``error.sqlstate`` in psycopg and asyncpg, and ``error.pgcode`` in
     psycopg2. SQLAlchemy has the driver's error in ``error.orig``, and Django in
     ``error.__cause__``.
@@ -178,7 +183,7 @@ def submit_many(connection: object, queue: str, tasks: Iterable[NewTask]) -> lis
     """
     items = _items(tasks)
     with tracing.sending(queue, items) as ids:
-        ids += _ids(send(connection, _many(queue, items)))
+        ids += _ids(send(connection, _many(connection, queue, items)))
     return ids
 
 
@@ -186,7 +191,7 @@ async def submit_many_async(connection: object, queue: str, tasks: Iterable[NewT
     """Submit several tasks like `submit_many`, on an asynchronous connection."""
     items = _items(tasks)
     with tracing.sending(queue, items) as ids:
-        ids += _ids(await send_async(connection, _many(queue, items)))
+        ids += _ids(await send_async(connection, _many(connection, queue, items)))
     return ids
 
 
@@ -196,6 +201,8 @@ class Submission:
     :raises TypeError, ValueError: as `submit`.
     """
 
+    patience: float | None = None
+    """Seconds for which a task with an error waits in an outage, if not the usual 30."""
     _pool_seconds: float | None = None
 
     def __init__(self, queue: str, handler: str, payload: Payload, options: TaskOptions) -> None:
@@ -220,18 +227,25 @@ class Submission:
 
     def _send(self, connection: object) -> list[UUID]:
         with tracing.sending(self.queue, [self._fields]) as ids:
-            ids += _ids(send(connection, self._statement()))
+            ids += _ids(send(connection, self._statement(connection)))
         return ids
 
     async def _send_async(self, connection: object) -> list[UUID]:
         with tracing.sending(self.queue, [self._fields]) as ids:
-            ids += _ids(await send_async(connection, self._statement()))
+            ids += _ids(await send_async(connection, self._statement(connection)))
         return ids
 
-    def _statement(self) -> Statement:
+    def _statement(self, connection: object) -> Statement:
         # The headers are written again, because tracing may have added some.
         parameters = {**self._parameters, "headers": _written(self._fields["headers"])}
-        return Statement(SUBMIT, parameters, self._pool_seconds)
+        if parameters["error"] is None or not is_source(connection):
+            return Statement(SUBMIT, parameters, self._pool_seconds)
+        _give_ids([parameters])
+        # A worker may have claimed the task of an earlier try, which is not the caller's own.
+        error = json.loads(parameters["error"])
+        error.pop("unless_running", None)
+        again = {**parameters, "error": _written(error)}
+        return Statement(SUBMIT, parameters, self._pool_seconds, FailedCall(self.patience), again)
 
 
 def check_names(given: object, shape: Any) -> None:
@@ -278,18 +292,28 @@ def _items(tasks: Iterable[NewTask]) -> list[dict[str, Any]]:
     return items
 
 
-def _many(queue: str, items: list[dict[str, Any]]) -> Statement:
+def _give_ids(tasks: list[dict[str, Any]]) -> None:
+    """Make a submit safe to repeat. The ids ascend, as those of the database do."""
+    for task, its_id in zip(tasks, sorted(str(new_id()) for _ in tasks), strict=True):
+        if task["task_id"] is None:
+            task["task_id"] = its_id
+
+
+def _many(connection: object, queue: str, items: list[dict[str, Any]]) -> Statement:
     """Return a statement that submits tasks."""
     queue = as_text("queue", queue)
     if all(map(_is_plain, items)):
         names = {"handlers": "handler", "payloads": "payload", "content_types": "content_type"}
         arrays = {array: [item[name] for item in items] for array, name in names.items()}
         return Statement(SUBMIT_PLAIN, {"queue": queue, **arrays})
+    call = FailedCall() if is_source(connection) and any(i["error"] for i in items) else None
+    if call:
+        _give_ids(items)
     for item, error in zip(items, stacks_once(item["error"] for item in items), strict=True):
         item["error"] = error
         item["payload_base64"] = b64encode(item.pop("payload")).decode()
     written = [{name: value for name, value in i.items() if value is not None} for i in items]
-    return Statement(SUBMIT_MANY, {"queue": queue, "tasks": json.dumps(written)})
+    return Statement(SUBMIT_MANY, {"queue": queue, "tasks": json.dumps(written)}, call=call)
 
 
 def _is_plain(fields: Mapping[str, Any]) -> bool:

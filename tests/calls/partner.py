@@ -26,6 +26,8 @@ class Partner(ThreadingHTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}/charges"
         self.requests = []
         self.closed = threading.Event()
+        self.may_answer = threading.Event()
+        self.may_answer.set()
         self._serving = threading.Thread(target=self.serve_forever, args=[0.02], daemon=True)
 
     def answer(self, status):
@@ -55,6 +57,7 @@ class _Handler(BaseHTTPRequestHandler):
         if status is None:
             self.server.closed.wait(2 * LONGEST_SECONDS)
             return
+        self.server.may_answer.wait(LONGEST_SECONDS)
         with suppress(ConnectionError):
             self.send_response(status)
             self.send_header("Content-Length", "0")

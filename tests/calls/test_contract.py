@@ -6,6 +6,8 @@ The manual states it in docs/concepts.md, and way.py describes the application.
 import random
 import select
 import socket
+import time
+from concurrent.futures import ThreadPoolExecutor
 from importlib import import_module
 from pathlib import Path
 
@@ -15,6 +17,7 @@ from psycopg.types.json import Jsonb
 
 from tests.calls.partner import Partner
 from tests.calls.way import DONE, STORED
+from tests.support import absences
 from tests.support.queues import SETTINGS
 from tests.support.waiting import wait_until
 
@@ -26,6 +29,8 @@ WAYS = [
 ROWS = {}
 TEXTS = ["tea", "", " ", "Ünï 茶 🍵", 'a "b" \\ c', "line\nbreak", "null", "007", "%s $1 :x"]
 SHORT_TIMEOUT_SECONDS = 2
+# The database is down for this long, and then read-only for as long again.
+AWAY_SECONDS = 2.5
 
 
 def row(check):
@@ -111,6 +116,30 @@ def failed_calls_are_stored_while_requests_hold_the_whole_pool(way, partner, tas
     way.holds_connections = True
     partner.answer(503)
     tasks.fail(generated(40))
+
+
+@row
+def a_failed_call_is_stored_although_the_database_is_away(way, partner, tasks):
+    def outage():
+        try:
+            wait_until(lambda: partner.requests, 90)
+            with absences.read_only(server, tasks.db):
+                with absences.down(server, tasks.db):
+                    partner.may_answer.set()
+                    time.sleep(AWAY_SECONDS)
+                time.sleep(AWAY_SECONDS)
+        finally:
+            partner.may_answer.set()
+
+    server = way.request.getfixturevalue("server")
+    partner.may_answer.clear()
+    partner.answer(503)
+    with ThreadPoolExecutor(1) as thread:
+        away = thread.submit(outage)
+        assert way.call(generated(3)) == [STORED] * 3
+        away.result()
+    assert tasks.statuses() == ["DEAD" if way.gives_up else "PENDING"] * 3
+    assert tasks.outcomes() == ["FAILED"] * 3
 
 
 @row

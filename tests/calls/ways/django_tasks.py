@@ -79,9 +79,8 @@ class DjangoTasks(Way):
         with psycopg.connect(self.dsn, autocommit=True) as db:
             # The runner ends after the first calls, because their retries are far off.
             db.execute("""select rdq.alter_queue('default', '{"ladder": ["1 hour"]}')""")
-            self.deployed().type(
-                f"python requests_of_shop.py {shlex.quote(json.dumps(given))} {RUN}"
-            )
+        self.deployed().type(f"python requests_of_shop.py {shlex.quote(json.dumps(given))} {RUN}")
+        with psycopg.connect(self.dsn, autocommit=True) as db:
             db.execute("""select rdq.alter_queue('default', '{"ladder": null}')""")
             db.execute("update rdq.due set due_at = now()")
             return [

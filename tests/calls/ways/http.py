@@ -1,6 +1,7 @@
 """An application that has only rdq-server, both to submit its failed calls and to work on them."""
 
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from copy import deepcopy
@@ -10,6 +11,7 @@ from uuid import uuid4
 
 from tests.calls import charges
 from tests.calls.way import DONE, STORED, Way
+from tests.support.waiting import LONGEST_SECONDS
 
 
 def class_of(error):
@@ -35,7 +37,12 @@ class Http(Way):
         self.client = api.client("producer", "worker")
 
     def ask(self, path, **body):
-        return self.client.post(f"/v1/{path}", json=body).raise_for_status().json()
+        deadline = time.monotonic() + LONGEST_SECONDS
+        while True:
+            answer = self.client.post(f"/v1/{path}", json=body)
+            if answer.status_code != 503 or time.monotonic() > deadline:
+                return answer.raise_for_status().json()
+            time.sleep(int(answer.headers["Retry-After"]))
 
     def call(self, orders):
         with ThreadPoolExecutor(len(orders)) as threads:
@@ -48,7 +55,7 @@ class Http(Way):
         except OSError as error:
             failure = {"type": type(error).__name__, "class": class_of(error)}
             answer = self.ask(f"queues/{self.queue}/tasks", **task, error=failure)
-            return STORED if answer["outcome"] == "new" else answer["outcome"]
+            return STORED if answer["outcome"] in ("new", "known") else answer["outcome"]
         return DONE
 
     @contextmanager

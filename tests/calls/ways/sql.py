@@ -47,6 +47,9 @@ class Sql(Way):
     name = "sql"
     cannot: ClassVar = {
         "a_successful_call_opens_no_connection": "The guard runs in the session of its caller.",
+        "a_failed_call_is_stored_although_the_database_is_away": (
+            "The guard is a part of its caller's transaction."
+        ),
     }
 
     def deploy(self):

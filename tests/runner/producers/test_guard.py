@@ -115,7 +115,11 @@ def test_exceptions_that_end_the_process_become_no_task(
     assert tasks.all() == []
 
 
-def test_a_failed_submit_reaches_the_caller_with_the_first_failure() -> None:
+def test_a_failed_submit_reaches_the_caller_with_the_first_failure(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("rdq_runner.producers.outages.PATIENCE_SECONDS", 0.3)
+
     @guarded(lambda: psycopg.connect(NOWHERE), "payments", "charge", task=payload, attempts=1)
     def call(order: int) -> None:
         refused()

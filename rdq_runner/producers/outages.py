@@ -1,0 +1,248 @@
+"""Lets a failed call wait for a database that is down or read-only.
+
+A call often fails because its own write did, so the database is away just when rdq needs it.
+
+- The patience is counted once for each database, from its first refusal. When it is used up, each
+  call tries once. It renews after a commit, or after a minute without a refusal.
+- Calls that wait take turns to try again, so the server sees the same load from ten or a thousand.
+  They hold no connection in between, and a coroutine holds no thread. One commit releases them all.
+- Where tries hang, only a few are under way. The other calls wait for what those find out.
+
+The statement must be safe to repeat, because the answer to a commit may be lost.
+"""
+
+import asyncio
+import logging
+import math
+import os
+import random
+import threading
+import time
+from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Any, Final, TypeVar
+
+import psycopg
+
+from rdq_runner.producers.libraries import database_of, getter_key
+from rdq_runner.producers.outage_errors import is_outage, is_pool_timeout
+from rdq_runner.text.logs import Rarely, say
+from rdq_runner.tuning import DEFAULTS
+
+R = TypeVar("R")
+
+PATIENCE_SECONDS: Final = DEFAULTS.answer_seconds
+RENEWAL_SECONDS: Final = 60.0
+PAUSE_SECONDS: Final = 0.2
+"""The least time between two repeated tries on one database."""
+HUNG_SECONDS: Final = 1.0
+"""In an outage, a try that takes longer than this counts as hanging."""
+
+
+@dataclass
+class _Database:
+    """What this process has seen of a database since its last commit there."""
+
+    tries: dict["FailedCall", float] = field(default_factory=dict)
+    """When each try that is under way began, oldest first."""
+    away_since: float = math.inf
+    refused_at: float = -math.inf
+    repeated_at: float = -math.inf
+    was_refusal_slow: bool = False
+    has_committed: bool = False
+
+    def deadline(self, now: float, patience: float) -> float:
+        """Return when the patience is used up; infinity if there is no outage."""
+        if now - self.refused_at >= RENEWAL_SECONDS:
+            self.away_since = math.inf
+        # A driver without a timeout may hang for minutes before it reports a refusal.
+        oldest = next(iter(self.tries.values()), now)
+        return min(self.away_since, oldest if now - oldest > patience else math.inf) + patience
+
+    def admits(self, now: float, is_repeat: bool) -> bool:
+        """Whether another try may begin during an outage."""
+        if is_repeat and now < self.repeated_at + PAUSE_SECONDS:
+            return False
+        if not self.tries:
+            return True
+        oldest, newest = next(iter(self.tries.values())), next(reversed(self.tries.values()))
+        if not self.was_refusal_slow and now - oldest < HUNG_SECONDS:
+            return True
+        # A try may hang on although the database is back, so others follow at growing intervals.
+        return now - newest >= HUNG_SECONDS * math.sqrt(len(self.tries))
+
+
+@dataclass
+class _Process:
+    lock: threading.Lock = field(default_factory=threading.Lock)
+    databases: dict[Hashable, _Database] = field(default_factory=dict)
+
+    def database(self, key: Hashable, now: float) -> _Database:
+        if key not in self.databases:
+            self.databases = {
+                other: known
+                for other, known in self.databases.items()
+                if known.tries or now - known.refused_at < RENEWAL_SECONDS
+            }
+        return self.databases.setdefault(key, _Database())
+
+
+# By process id, so that a fork inherits neither a held lock nor the tries of other threads.
+_processes: Final[dict[int, _Process]] = {}
+# An event loop keeps only weak references to its tasks.
+_storing: Final[set[asyncio.Task[Any]]] = set()
+_rarely: Final = Rarely()
+
+
+def _process() -> _Process:
+    return _processes.get(os.getpid()) or _processes.setdefault(os.getpid(), _Process())
+
+
+def _key(source: object) -> Hashable:
+    return database_of(source) or getter_key(source)
+
+
+def note_commit(source: object) -> None:
+    """End the outage of a database, if it has one."""
+    if (process := _process()).databases:
+        key = _key(source)
+        with process.lock:
+            if database := process.databases.pop(key, None):
+                database.has_committed = True
+
+
+class FailedCall:
+    """The tries to store one failed call.
+
+    A `source` is a connection string, or the function that is called for a connection. If that
+    function returns a pool or a string, `store` is entered again, and only the inner one repeats.
+    So each tenant's database has its own patience.
+
+    :param patience: seconds, in place of `PATIENCE_SECONDS`.
+    """
+
+    def __init__(self, patience: float | None = None) -> None:
+        self.may_repeat = True
+        """Cleared if the transaction turns out to be the caller's, whose other work is lost too."""
+        self.is_connected = False
+        """Whether the current try has got a connection."""
+        self.is_accepted = False
+        """Whether a try has got as far as its commit, so that the task may exist."""
+        self.seconds_left = self._patience = PATIENCE_SECONDS if patience is None else patience
+        """How long the current try may wait for a connection."""
+        self._asked_at = self._began_at = time.monotonic()
+        self._deadline = math.inf
+        self._database = _Database()
+        self._error: Exception | None = None
+
+    def store(self, source: object, commit: Callable[[], R]) -> R:
+        """Call `commit` until it succeeds, or raise its last error."""
+        key = self._turn_to(source)
+        while True:
+            while not self._begin(key):
+                time.sleep(_pause())
+            with self._trying(source, key):
+                return commit()
+
+    async def store_async(self, source: object, commit: Callable[[], Awaitable[R]]) -> R:
+        """Do the same as `store`, and go on waiting if the caller is cancelled."""
+
+        async def keep_trying() -> R:
+            while True:
+                while not self._begin(key):
+                    await asyncio.sleep(_pause())
+                with self._trying(source, key):
+                    return await commit()
+
+        key = self._turn_to(source)
+        # An application's function may return the session of the current asyncio task.
+        if not database_of(source) and self._begin(key):
+            with self._trying(source, key):
+                return await commit()
+        return await _shielded(keep_trying())
+
+    def _turn_to(self, source: object) -> Hashable:
+        with _process().lock:
+            self._database.tries.pop(self, None)
+        self._database, self._error = _Database(), None
+        return _key(source)
+
+    def _begin(self, key: Hashable) -> bool:
+        """Begin a try if it is this call's turn. Raise if it has waited long enough."""
+        with (process := _process()).lock:
+            now, is_repeat = time.monotonic(), self._error is not None
+            is_back = self._database.has_committed
+            self._database = database = process.database(key, now)
+            deadline = min(self._deadline, database.deadline(now, self._patience))
+            if is_back or deadline == math.inf or database.admits(now, is_repeat):
+                database.tries[self] = self._began_at = now
+                database.repeated_at = now if is_repeat else database.repeated_at
+                # After the deadline a try gets the full time, or a slow server would never be back.
+                is_waiting = not is_back and now < deadline < math.inf
+                self.seconds_left = deadline - now if is_waiting else self._patience
+                self.is_connected = False
+                return True
+            if now < max(deadline, self._asked_at + HUNG_SECONDS):
+                return False
+        self.may_repeat = False
+        raise self._error or psycopg.OperationalError(
+            f"nothing was submitted: the database has been away for {self._patience:g} s or more,"
+            " and other submits are still waiting for its answer"
+        )
+
+    @contextmanager
+    def _trying(self, source: object, key: Hashable) -> Iterator[None]:
+        """Run one try, and swallow its error if there should be another."""
+        database = self._database
+        try:
+            yield
+        except Exception as error:
+            # In an outage, the application's own attempts to connect may fill its pool.
+            is_crowded = database.away_since < math.inf and is_pool_timeout(error)
+            is_away = self.may_repeat and (is_crowded or is_outage(error, source))
+            self.may_repeat = is_away and self._note_refusal(key)
+            if not self.may_repeat:
+                raise
+            self._error = error
+            if _rarely.allows(key):
+                kind = type(error).__name__
+                say(logging.WARNING, "failed calls wait for the database", error_type=kind)
+        finally:
+            with _process().lock:
+                database.tries.pop(self, None)
+
+    def _note_refusal(self, key: Hashable) -> bool:
+        """Return whether there is patience left."""
+        with (process := _process()).lock:
+            now = time.monotonic()
+            # The time spent in vain on connecting is a part of the outage.
+            since = now if self.is_connected or self._database.has_committed else self._began_at
+            self._database = database = process.database(key, now)
+            database.away_since = min(database.away_since, since)
+            database.refused_at = now
+            database.was_refusal_slow = now - self._began_at >= HUNG_SECONDS
+            # Others' commits do not extend this, or a call that alone is refused would never end.
+            self._deadline = min(self._deadline, database.away_since + self._patience)
+            return now < self._deadline
+
+
+def _pause() -> float:
+    return PAUSE_SECONDS * random.uniform(0.5, 1.5)
+
+
+async def _shielded(storing: Coroutine[Any, Any, R]) -> R:
+    task = asyncio.create_task(storing, name="rdq-store")
+    _storing.add(task)
+    task.add_done_callback(_storing.discard)
+    try:
+        await asyncio.wait([task])  # which, if it is cancelled, leaves the task alone
+    except asyncio.CancelledError:
+        task.add_done_callback(_log_if_lost)
+        raise
+    return task.result()
+
+
+def _log_if_lost(task: asyncio.Task[Any]) -> None:
+    if error := asyncio.CancelledError() if task.cancelled() else task.exception():
+        say(logging.ERROR, "failed call may not be stored", error_type=type(error).__name__)
