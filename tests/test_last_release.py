@@ -11,10 +11,9 @@ from tests.support.commands import ROOT
 from tools.last_release import expected
 
 
-@pytest.mark.parametrize("quotation", expected.CHANGED)
-def test_the_newest_section_of_the_changelog_names_each_change(quotation):
+def test_the_newest_section_of_the_changelog_names_each_change():
     newest = re.split("(?m)^## ", (ROOT / "CHANGELOG.md").read_text("utf-8"))[1]
-    assert quotation in " ".join(newest.split())
+    assert [each for each in expected.CHANGED if each not in " ".join(newest.split())] == []
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from graphlib import TopologicalSorter
 
 import pytest
 
-from tests.runner.schema.releases import LATEST, Release
+from tests.runner.schema.releases import SIXTH, Release
 from tests.support.commands import ROOT
 
 EXTRAS = ("pytest_rdq", "rdq_admin", "rdq_brokers", "rdq_server")
@@ -71,7 +71,7 @@ def test_without_extras_the_command_says_to_repeat_an_editable_install(alone):
     assert "pip install -e, repeat that command" in alone("-m", "rdq_runner").stderr
 
 
-@pytest.mark.parametrize("commit", [LATEST, "HEAD"])
+@pytest.mark.parametrize("commit", [SIXTH, "HEAD"])
 def test_an_earlier_state_runs_none_of_the_checkouts_packages(commit, tmp_path):
     release = Release.unpack(commit, tmp_path)
     packages = {file.parent.name for file in tmp_path.glob("**/*rdq*/__init__.py")}

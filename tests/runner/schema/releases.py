@@ -10,6 +10,7 @@ from tests.support import pythons
 from tools import history
 
 FIRST, SECOND, THIRD, FOURTH, FIFTH = "67e302d", "da8fc4f", "470d2e7", "0a98dbb9", "85c99adc"
+SIXTH = "dbe82843"
 LATEST = history.LAST_RELEASE
 # With what their rdq.version() returns. Before revisions, several schemas had one version.
 VERSIONS = {
@@ -25,7 +26,8 @@ VERSIONS = {
     "a344cfd8": "0.2.9",
     FIFTH: "0.2.10",
     "ba3ffd92": "0.2.12",
-    LATEST: "0.2.15",
+    SIXTH: "0.2.15",
+    LATEST: "0.2.23",
 }
 # The checkout has the revision of the latest release until `make release` raises it.
 OLDER = [commit for commit, version in VERSIONS.items() if version != NEEDED_SCHEMA]

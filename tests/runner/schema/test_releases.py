@@ -24,6 +24,7 @@ from tests.runner.schema.releases import (
     LATEST,
     OLDER,
     SECOND,
+    SIXTH,
     THIRD,
     VERSIONS,
 )
@@ -52,7 +53,7 @@ ADOPTED = (
 # These move into rdq.incident_record, and into notes.
 INCIDENTS = ("incident", "told_cause", "recovery", "recoverable", "recovery_inbox")
 RUN_COLUMNS = ("state", "queues", "matched", "reason", "actor", "began_at", "finished_at")
-LAST_WITH_PRIVATE_COMMENTS = "dbe82843"
+LAST_WITH_PRIVATE_COMMENTS = SIXTH
 
 each_release = pytest.mark.parametrize("commit", VERSIONS)
 
@@ -133,6 +134,7 @@ def acting_as(role, dsn, query):
     [
         (FOURTH, "rdq.due, rdq.lease"),
         (FIFTH, "rdq.attempt, rdq.gate"),
+        (SIXTH, "rdq.dedupe, rdq.trip"),
         (LATEST, "rdq.dedupe, rdq.trip"),
     ],
 )
@@ -155,6 +157,7 @@ def test_an_upgrade_waits_for_no_table_that_it_leaves_as_it_is(old, tables, upgr
         THIRD,
         FOURTH,
         FIFTH,
+        SIXTH,
         LATEST,
         *thorough(
             ["2315e8f", "6a971a7", "4ff38f1", "f4a9cc74"], reason="repeats: between releases"
@@ -230,7 +233,7 @@ def test_a_statement_that_has_chosen_a_language_goes_on_across_an_upgrade(old):
         assert [first, statement.fetchone()] == execute(old, calls)
 
 
-@pytest.mark.parametrize("commit", [FOURTH, FIFTH, LATEST])
+@pytest.mark.parametrize("commit", [FOURTH, FIFTH, SIXTH, LATEST])
 def test_keys_trips_and_incidents_go_on_after_an_upgrade(old):
     migrate(old)
     holders = "select dedupe_key, id from rdq.task where queue = 'keyed' order by 1"
@@ -246,7 +249,7 @@ def test_keys_trips_and_incidents_go_on_after_an_upgrade(old):
     assert execute(old, "select handler from rdq.tasks where queue = 'narrow'") == [("chat",)]
 
 
-@pytest.mark.parametrize("commit", [LATEST])
+@pytest.mark.parametrize("commit", [SIXTH, LATEST])
 def test_recovery_delivers_what_a_release_has_followed_or_only_noted(old):
     migrate(old)
 
@@ -356,7 +359,7 @@ def test_what_a_release_has_stored_of_a_customer_is_erased(commit, release_of, b
         assert db.execute("select from rdq.tasks where queue = 'q'").rowcount == 12
 
 
-@pytest.mark.parametrize("commit", [THIRD, FOURTH, FIFTH, LATEST])
+@pytest.mark.parametrize("commit", [THIRD, FOURTH, FIFTH, SIXTH, LATEST])
 def test_the_stacks_of_a_release_read_back_and_no_fingerprint_changes(old, commit):
     given = stacks.failures(commit, shapes=60)
     with psycopg.connect(old, autocommit=True, prepare_threshold=None) as db:
@@ -422,7 +425,8 @@ def test_direct_grants_of_0_1_0_are_granted_again(new_role, old):
 
 
 @pytest.mark.parametrize(
-    ("upgrade", "commit"), [*product(WAYS, [SECOND, THIRD, FOURTH, FIFTH]), (with_psql, LATEST)]
+    ("upgrade", "commit"),
+    [*product(WAYS, [SECOND, THIRD, FOURTH, FIFTH]), (with_psql, SIXTH), (with_psql, LATEST)],
 )
 def test_every_function_and_view_of_a_release_is_replaced_in_place(old, upgrade):
     # So what depends on it stays, and a call that is under way finds it.
@@ -444,7 +448,7 @@ def test_an_upgrade_clears_the_comments_on_private_functions(old, upgrade):
     assert execute(old, commented) == [(0,)]
 
 
-@pytest.mark.parametrize("commit", [SECOND, THIRD, FOURTH, FIFTH, LATEST])
+@pytest.mark.parametrize("commit", [SECOND, THIRD, FOURTH, FIFTH, SIXTH, LATEST])
 def test_the_commands_of_a_release_work_on_this_schema(old, commit, release_of):
     execute(as_superuser(old), "create publication everything for all tables")
     migrate(old)
@@ -478,7 +482,7 @@ def test_no_released_step_was_edited_without_saying_what_it_corrects(commit, rel
         assert text == ours[path.stem] or f"Corrects {sha256(text)}" in ours[path.stem]
 
 
-@pytest.mark.parametrize("commit", [THIRD, FOURTH, FIFTH, LATEST])
+@pytest.mark.parametrize("commit", [THIRD, FOURTH, FIFTH, SIXTH, LATEST])
 def test_every_task_has_the_envelope_that_it_had(old):
     envelopes = "select id, rdq.envelope(id) from rdq.task"
     before = dict(execute(old, envelopes))

@@ -18,7 +18,7 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from rdq_runner.database.version import NEEDED_SCHEMA
-from tests.runner.schema.releases import FIFTH, FOURTH, LATEST, SECOND, THIRD
+from tests.runner.schema.releases import FIFTH, FOURTH, LATEST, SECOND, SIXTH, THIRD
 from tests.runner.schema.ways import execute, with_psql, with_the_statement
 from tests.support.invariants import assert_conserved
 from tests.support.marks import thorough
@@ -170,7 +170,13 @@ def with_the_command(dsn):
 
 @pytest.fixture(
     scope="module",
-    params=[LATEST, FIFTH, FOURTH, *thorough([THIRD, SECOND], reason="repeats: older releases")],
+    params=[
+        LATEST,
+        SIXTH,
+        FIFTH,
+        FOURTH,
+        *thorough([THIRD, SECOND], reason="repeats: older releases"),
+    ],
 )
 def commit(request):
     return request.param
@@ -264,7 +270,7 @@ def test_no_client_of_the_release_notices_an_upgrade(
         for client in clients:
             client.longest = 0.0
             # To alter several tables in one transaction takes a moment in which all are free.
-            if commit not in (FIFTH, LATEST) and upgrade is not with_the_command:
+            if commit not in (FIFTH, SIXTH, LATEST) and upgrade is not with_the_command:
                 client.slows_at = time.monotonic() + 10
         upgrade(owner)
         for client in clients:

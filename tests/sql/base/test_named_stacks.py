@@ -11,7 +11,7 @@ import pytest
 import rdq_runner
 from rdq_runner.producers import submit as producers
 from rdq_runner.tasks.batches import stacks_once
-from tests.runner.schema.releases import LATEST, Release
+from tests.runner.schema.releases import SIXTH, Release
 from tests.support.stacks import RECORDED, awkward, hand_over, submit_text, tasks_with
 
 
@@ -131,7 +131,7 @@ def test_a_batch_that_names_too_much_is_refused_whole(db):
 
 
 def test_an_older_schema_refuses_a_named_stack_and_stores_nothing(bare, tmp_path):
-    Release.unpack(LATEST, tmp_path).run(bare, "migrate")
+    Release.unpack(SIXTH, tmp_path).run(bare, "migrate")
     given = [{"message": f"no {n}", "stack": f"E: no {n}"} for n in range(2)]
     with psycopg.connect(bare, autocommit=True) as db:
         db.execute("select rdq.create_queue('q')")
