@@ -109,6 +109,7 @@ HEAVY = (
     "runner/schema/test_releases.py",
     "runner/schema/test_under_load.py",
     "runner/schema/test_uninstall.py",
+    "runner/schema/test_yoyo.py",
     "runner/test_otel.py",
     "runner/test_start.py",
     "runner/worker/test_claim_ahead.py",

@@ -14,6 +14,7 @@ ROOT: Final = Path(__file__).parents[1]
 SQL: Final = "sql/base/revision.sql"
 PYTHON: Final = "rdq_runner/database/version.py"
 DJANGO: Final = "rdq_runner/django/migrations"
+YOYO: Final = "migrations/revision-{}.py"
 MIGRATION: Final = """\
 from django.db import migrations
 
@@ -47,11 +48,12 @@ def unreleased(root: Path) -> list[str]:
 
 
 def advance(root: Path) -> int:
-    """Give the schema, the package and Django the next revision, and return it."""
+    """Give the schema, the package, yoyo and Django the next revision, and return it."""
     old = _number((root / SQL).read_text())
     for name, line in {SQL: "return '0.2.{}';", PYTHON: "REVISION: Final = {}\n"}.items():
         text = (root / name).read_text()
         (root / name).write_text(text.replace(line.format(old), line.format(old + 1)))
+    (root / YOYO.format(old)).rename(root / YOYO.format(old + 1))
     previous = max(path.stem for path in (root / DJANGO).glob("0*.py"))
     migration = root / DJANGO / f"{int(previous[:4]) + 1:04}_revision_{old + 1}.py"
     migration.write_text(MIGRATION.format(previous=previous, revision=old + 1))

@@ -79,6 +79,8 @@ class Bookkeeping:
         rows = self._db.execute(
             "select coalesce(s.id, m.migration_id), s.sha256"
             " from _yoyo_migration m full join step s on s.id = m.migration_id"
+            # With these, yoyo has loaded the functions. They change no table.
+            " where starts_with(m.migration_id, 'revision-') is not true"
         )
         return dict(rows.fetchall())
 

@@ -5,6 +5,7 @@ import re
 import subprocess
 import sys
 from collections.abc import Callable
+from pathlib import Path
 from urllib.parse import urlencode
 
 import psycopg
@@ -22,14 +23,16 @@ def with_runner(dsn: str) -> None:
     migrate(dsn)
 
 
-def with_yoyo(dsn: str) -> None:
+def with_yoyo(dsn: str, migrations: Path | None = None) -> None:
     """With yoyo's own command, after the one statement that it cannot do itself."""
     with psycopg.connect(dsn, autocommit=True) as connection:
         connection.execute(f"create schema if not exists {BOOKKEEPING}")
     arguments = urlencode({**conninfo_to_dict(dsn), "schema": BOOKKEEPING})
     uri = f"postgresql+psycopg:///?{arguments}"
     options = ("--batch", "--no-config-file", "--database", uri)
-    _run(sys.executable, "-m", "yoyo", "apply", *options, str(schema_files.MIGRATIONS))
+    _run(
+        sys.executable, "-m", "yoyo", "apply", *options, str(migrations or schema_files.MIGRATIONS)
+    )
 
 
 def with_psql(dsn: str) -> None:
