@@ -37,6 +37,10 @@ set local citus.enable_schema_based_sharding = off;
 set local citus.use_citus_managed_tables = off;
 set local application_name = 'rdq-runner migrate'"""
 
+_HAS_RIGHTS_OF_OWNER: Final = (
+    "select pg_has_role(relowner, 'usage') from pg_class where oid = 'rdq.task'::regclass"
+)
+
 Report = Callable[[str], None]
 
 
@@ -188,6 +192,8 @@ class _Migration:
             records.record_functions()
         else:
             self.report("the functions are those of this package")
+            if self._value(_HAS_RIGHTS_OF_OWNER):
+                self.db.execute("select rdq._warn_of_missing_capabilities()")
         records.record(step for step in steps if step in pending or not hashes.get(step.id))
         return self._result(version, [s.id for s in steps if _is_edited(s, hashes.get(s.id))])
 

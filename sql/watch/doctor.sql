@@ -64,6 +64,7 @@ as $$
     union all select * from rdq._doctor_sources(v.patterns)
     union all select * from rdq._doctor_versions()
     union all select * from rdq._doctor_access() where v.patterns is null or '%' = any (v.patterns)
+    union all select * from rdq._doctor_missing_capabilities() where v.patterns is null or '%' = any (v.patterns)
     union all select * from rdq._doctor_readers() where v.patterns is null or '%' = any (v.patterns)
     union all select * from rdq._doctor_settings()
     union all select * from rdq._doctor_citus()

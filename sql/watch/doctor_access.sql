@@ -45,6 +45,53 @@ as $$
   where s.finding is not null
 $$;
 
+-- Finds roles that were granted functions by hand, and lack the capability that those functions check.
+create or replace function rdq._doctor_missing_capabilities()
+returns table (severity text, subject text, finding text, advice text)
+language sql stable
+as $$
+  select distinct on (r.rolname)
+    'warning', 'role ' || rdq._one_line(r.rolname),
+    format('it may execute rdq.%s, which refuses it, because it lacks the capability %s', p.proname, c.capability),
+    format('select rdq.grant_access(%L, %L);  -- if it %s; else give it what it needs, or revoke its grants',
+      r.rolname, c.capability, c.purpose)
+  from pg_roles r
+  cross join (values
+    (1, 'server', 'is the login of rdq-server', '{authenticate,end_session,session_has_ended}'::name[]),
+    (2, 'worker', 'runs tasks', '{claim,exchange,complete,fail,report,release}'),
+    (3, 'viewer', 'watches rdq', '{doctor,refresh_queue_stats}'),
+    (4, 'producer', 'submits tasks', '{submit,hand_over}')
+  ) c (rank, capability, purpose, functions)
+  join pg_proc p on p.pronamespace = 'rdq'::regnamespace and p.proname = any (c.functions)
+  where not pg_has_role(r.oid, p.proowner, 'usage') and has_schema_privilege(r.oid, p.pronamespace, 'usage')
+    and has_function_privilege(r.oid, p.oid, 'execute') and not has_function_privilege('public', p.oid, 'execute')
+    -- A group may hold the grants, and its members the capabilities.
+    and (r.rolcanlogin or not exists (select from pg_auth_members m where m.roleid = r.oid and not m.admin_option))
+    and not exists (select from rdq._granted(r.rolname, c.capability))
+    -- A grant on all functions does not tell what a role is for. So any capability will do, except for a server.
+    and (
+      not exists (select from rdq.access a where pg_has_role(r.oid, a.role::oid, 'usage'))
+      or c.capability = 'server' and r.rolcanlogin and (
+        exists (select from rdq.token t where t.role <> r.oid and pg_has_role(r.oid, t.role::oid, 'member'))
+        or exists (select from pg_stat_activity s where s.usesysid = r.oid and s.application_name = 'rdq-server')
+      )
+    )
+  order by r.rolname, c.rank, p.proname
+$$;
+
+-- Tells whoever installs rdq of the roles that _doctor_missing_capabilities() finds.
+create or replace function rdq._warn_of_missing_capabilities() returns void
+language plpgsql
+as $$
+declare
+  missing record;
+begin
+  for missing in select * from rdq._doctor_missing_capabilities() loop
+    raise warning '%: %. Mend it with: %', missing.subject, missing.finding, missing.advice;
+  end loop;
+end
+$$;
+
 -- Finds roles that can read payloads in the tables, whatever their capabilities are. The owner and superusers can anyway.
 create or replace function rdq._doctor_readers()
 returns table (severity text, subject text, finding text, advice text)
