@@ -37,7 +37,7 @@ insert into misfit values
   ('book', '{"id": 99999999999}', 'argument "id" is not a valid integer'),
   ('book', '{"id": 1, "amount": {"a": "secret"}}', 'argument "amount" is not a valid numeric'),
   ('take', '{"a_list": ["secret"]}', 'argument "a_list" is not a valid integer[]'),
-  ('take', '{"an_item": {"count": "secret"}}', 'argument "an_item" is not a valid jobs.item'),
+  ('take', '{"an_item": {"count": "secret"}}', 'argument "an_item" is not a valid jobs.item: column "count" is not a valid integer'),
   ('take', '{"a_domain": -1}', 'argument "a_domain" is not a valid jobs.positive'),
   ('take', '{"a_query": "top secret"}', 'argument "a_query" is not a valid tsquery'),
   ('take', '{"a_table": "secret"}', 'argument "a_table" is not a valid regclass'),

@@ -213,7 +213,9 @@ begin
     perform rdq._renew_idempotency_key(edited, payload);
     edited.payload := coalesce(payload, was.payload);
     edited.content_type := coalesce(content_type, was.content_type);
-    edited.headers := coalesce(headers, was.headers);
+    -- Without its rdq_settings, the same payload could mean another date (see handlers/input_settings.sql).
+    edited.headers := jsonb_strip_nulls(jsonb_build_object('rdq_settings', was.headers -> 'rdq_settings'))
+      || coalesce(headers, was.headers);
     update rdq.task t
     set payload = edited.payload,
       first_payload_hash = coalesce(t.first_payload_hash, sha256(nullif(t.payload, edited.payload))),

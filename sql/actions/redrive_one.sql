@@ -34,7 +34,8 @@ takes a broker''s letter whose success was only presumed. Letters that are parke
 To redrive one that has followed is no error. They stay if you change the task or its times, because they may need that change too.
 
 - `payload`, `content_type`, `headers`: replace those of the task. What you leave out stays the same, so give the
-  content type too if the new payload has another one. The audit keeps the old and the new values.
+  content type too if the new payload has another one. The audit keeps the old and the new values. The header
+  `rdq_settings` stays unless you give another.
 - `patch`: instead of `payload`, a JSON merge patch (RFC 7396): its members replace those of the payload, and null
   removes one. All else stays, also what is hidden from you. Neither may contain `"[rdq:redacted]"`.
 - `run_at`: the earliest start

@@ -93,7 +93,8 @@ declare
   bytes bigint := 0;
 begin
   for place in 1 .. cardinality(task_ids) loop
-    documents[place] := rdq._document(task_ids[place]);
+    -- Every task of rdq.guard has this header, so it explains no failure.
+    documents[place] := rdq._document(task_ids[place]) #- '{headers,rdq_settings}';
     bytes := bytes + pg_column_size(documents[place]);
     exit when bytes > 2097152 and place >= 20;
   end loop;

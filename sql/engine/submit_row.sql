@@ -28,6 +28,7 @@ declare
   settings rdq.queue;
   new_row jsonb;
   old_row jsonb;
+  headers jsonb;
   lane text;
   task rdq._submission;
   ids uuid[];
@@ -52,6 +53,7 @@ begin
     select from pg_attribute a
     where a.attrelid = tg_relid and a.attnum > 0 and (
       a.xmax <> '0' or a.attgenerated = 'v' or sent_columns is not null and a.atttypid in ('json'::regtype, 'json[]'::regtype)
+      or a.atttypid in ('money'::regtype, 'money[]'::regtype)
       or not (rdq._is_built_in(a.atttypid) or rdq._is_trusted(a.atttypid))
     )
   ) as is_plain
@@ -78,6 +80,12 @@ begin
     needed_columns := case when sent_columns is null then '{}' else sent_columns || lane_column end;
     new_row := rdq._row_to_jsonb(new, tg_relid, needed_columns, is_locked => true);
     old_row := rdq._row_to_jsonb(old, tg_relid, needed_columns, is_locked => true);
+    -- Money is written in the writer's locale, and a handler in SQL must read it in the same.
+    if rdq._has_money(pg_typeof(new)) then
+      headers := jsonb_build_object(
+        'rdq_settings', jsonb_build_object('lc_monetary', current_setting('lc_monetary'))::text
+      );
+    end if;
   end if;
   foreach argument in array sent_columns || lane_column loop
     if not coalesce(new_row, old_row) ? argument then
@@ -104,7 +112,7 @@ begin
     payload => convert_to(
       jsonb_build_object('operation', tg_op, 'schema', names[1], 'table', names[2], 'new', new_row, 'old', old_row)::text, 'UTF8'
     ),
-    give_up_at => rdq._default_deadline(moment, settings.give_up_after),
+    headers => headers, give_up_at => rdq._default_deadline(moment, settings.give_up_after),
     lane => lane, seq => rdq._last_seq(settings.queue, lane, settings.lane_order, moment) + 1
   );
   if rdq._is_plain(task.handler, task.payload, null, settings.max_payload_bytes, num_nonnulls(lane)) is not true then
@@ -124,7 +132,8 @@ trigger must be `after` and `for each row`. Its arguments are the queue, the han
 
 The payload is a JSON object with `operation` (`INSERT`, `UPDATE` or `DELETE`), `schema`, `table`, `new` and `old`. A row that the
 operation does not have is null. A partition goes by the name of its partitioned table. Values are those of `to_jsonb`, with times
-in UTC. A cast to `json` is used only if its type belongs to a superuser or to the owner of rdq.
+in UTC. A cast to `json` is used only if its type belongs to a superuser or to the owner of rdq. If the table has
+`money`, the header `rdq_settings` names the `lc_monetary` in which it is written.
 
 The owner of the table, or of the partition, must be a producer of the queue. The role that writes needs no access to rdq.
 If the task is refused, the write fails.
@@ -148,16 +157,36 @@ create or replace function rdq._is_built_in(type_id oid) returns boolean
 language sql immutable
 return type_id < 16384;
 
--- Tells whether a type is a domain over a built-in type but json, or a scalar whose owner has the rights of rdq's owner anyway.
+-- Tells whether a type is a domain over a built-in type but json and money, or a scalar whose owner has the rights of
+-- rdq's owner anyway.
 create or replace function rdq._is_trusted(type_id oid) returns boolean
 language plpgsql stable
 as $$
 begin
   perform from pg_type t where t.oid = type_id and case
-    when t.typtype = 'd' then rdq._is_built_in(t.typbasetype) and t.typbasetype not in ('json'::regtype, 'json[]'::regtype)
+    when t.typtype = 'd' then rdq._is_built_in(t.typbasetype)
+      and t.typbasetype not in ('json'::regtype, 'json[]'::regtype, 'money'::regtype, 'money[]'::regtype)
     else t.typtype not in ('c', 'p') and t.typelem = 0 and pg_has_role(t.typowner, current_user, 'usage')
   end;
   return found;
+end
+$$;
+
+-- Tells whether a type is money, or has it in a domain, an array or a row.
+create or replace function rdq._has_money(type_id oid) returns boolean
+language plpgsql stable
+as $$
+begin
+  if rdq._is_built_in(type_id) then
+    return type_id in ('money'::regtype, 'money[]'::regtype);
+  end if;
+  return (
+    select rdq._has_money(t.typbasetype) or rdq._has_money(t.typelem) or exists (
+      select from pg_attribute a where a.attrelid = t.typrelid and a.attnum > 0 and rdq._has_money(a.atttypid)
+    )
+    from pg_type t
+    where t.oid = type_id
+  );
 end
 $$;
 

@@ -33,7 +33,8 @@ begin
   end if;
   perform rdq._pass_on_cancel(attempt.failure);
   return rdq.submit(
-    queue, handler, payload, error => attempt.failure, task_id => task_id, lane => lane, dedupe_key => dedupe_key, give_up_at => give_up_at
+    queue, handler, payload, headers => rdq._input_headers(), error => attempt.failure, task_id => task_id,
+    lane => lane, dedupe_key => dedupe_key, give_up_at => give_up_at
   );
 end
 $$;
@@ -44,5 +45,6 @@ the result is the id of the task, whose first attempt is that failure. Both belo
 
 `handlers`, `handler` and `payload` are as for `rdq.work`. `lane`, `dedupe_key` and `give_up_at` are as for `rdq.submit`, and concern only
 the task. An unknown handler or argument is refused before anything runs. A cancel or a `statement_timeout` is not caught.
+The task keeps the settings with which the call has read its values, such as `datestyle` and `timezone`.
 
 Errors: RD001, RD002, RD003, RD006, RD007, RD010.';

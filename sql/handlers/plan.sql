@@ -123,24 +123,3 @@ begin
   end if;
 end
 $$;
-
--- Says which of the arguments cannot be converted to its type; null if all can.
-create or replace function rdq._misfit(function_id oid, arguments jsonb) returns text
-language plpgsql
--- Not with its own search_path: the check of a domain must find what it found in the call.
-as $$
-declare
-  argument record;
-begin
-  for argument in select a.* from rdq._arguments_of(function_id) a where arguments ? a.name loop
-    begin
-      execute pg_catalog.format('select from pg_catalog.jsonb_to_record($1) a (%s)', argument.definition) using arguments;
-    exception when insufficient_privilege or insufficient_resources or transaction_rollback or object_not_in_prerequisite_state then
-      null;  -- these are no fault of the value
-    when others then
-      return pg_catalog.format('argument "%s" is not a valid %s', argument.name, argument.type_id::pg_catalog.regtype);
-    end;
-  end loop;
-  return null;
-end
-$$;

@@ -9,6 +9,7 @@ language plpgsql
 set lock_timeout = '100ms'
 as $$
 declare
+  callers_commands constant text[] := rdq._closing_commands();
   ids uuid[];
   attempt record;
   before jsonb;
@@ -19,7 +20,7 @@ begin
   after := rdq._rows_written();
   foreach task_id in array ids loop
     attempt := rdq._call_and_undo(handlers, task_id, nullif(patch, '{}'));
-    perform rdq._pass_on_cancel(attempt.failure);
+    perform rdq._close_others(callers_commands), rdq._pass_on_cancel(attempt.failure);
     before := after;
     after := rdq._rows_written();
     error_type := attempt.failure ->> 'type';
@@ -87,6 +88,11 @@ begin
     outcome := 'REDACTED';
     return;
   end if;
+  failure := rdq._set_input_settings(rdq._settings_to_rehearse(task_id));
+  if failure is not null then
+    outcome := 'FAILS';
+    return;
+  end if;
   -- This changes nothing. But a rollback restores which constraints are deferred only if its own block has said "set constraints".
   set constraints rdq.task_pkey immediate;
   select a.outcome, a.failure into outcome, failure
@@ -118,6 +124,16 @@ begin
   payload := case when not rdq._is_same_json(patched, task.payload) then patched else task.payload end;
   is_event := (task.headers ? 'rdq.event') is true;
   is_edited := coalesce(task.first_payload_hash, sha256(task.payload)) <> sha256(payload);
+end
+$$;
+
+-- Returns the header rdq_settings of a task.
+create or replace function rdq._settings_to_rehearse(task_id uuid) returns text
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  return (rdq._task(task_id, 'inspector')).headers ->> 'rdq_settings';
 end
 $$;
 

@@ -23,26 +23,6 @@ begin
 end
 $$;
 
--- Returns the settings that this session may have set: those that PostgreSQL lists, and those that a function or a policy reads.
-create or replace function rdq._setting_names() returns text[]
-language sql stable
-return array(
-  select s.name collate "C" from pg_settings s where s.source = 'session' and 'NO_RESET_ALL' <> all (pg_settings_get_flags(s.name))
-  union
-  select 'rdq.actor'
-  union
-  -- PostgreSQL does not list the settings that an application has invented. Without its tenant, an update under a policy would
-  -- change no row, and succeed.
-  select m.found[1]
-  from (
-    select coalesce(pg_get_function_sqlbody(p.oid), p.prosrc) from pg_proc p
-    where not rdq._is_built_in(p.oid) and p.pronamespace <> to_regnamespace('rdq')
-    union all
-    select concat(pg_get_expr(p.polqual, p.polrelid), pg_get_expr(p.polwithcheck, p.polrelid)) from pg_policy p
-  ) c (code)
-  cross join regexp_matches(c.code collate "C", E'current_setting\\s*\\(\\s*''(\\w+\\.[\\w.]+)''', 'gi') m (found)
-);
-
 -- Undoes every "set" of this session but for the role, and sets the _session_settings() again.
 create or replace function rdq._restore_settings(settings jsonb) returns void
 language plpgsql

@@ -14,6 +14,7 @@ declare
   poll_seconds constant double precision := 0.2;
   runner constant text := rdq._sql_runner(pg_catalog.pg_backend_pid(), pg_catalog.clock_timestamp());
   settings jsonb;
+  caller_holds_locks boolean;
   -- The timeout counts for the whole call and cannot be restarted. So each handler gets at least half of it.
   half_timeout_at constant timestamptz := pg_catalog.statement_timestamp() + rdq._statement_timeout() / 2;
   until timestamptz;
@@ -36,6 +37,7 @@ begin
     end if;
   end;
   commit;
+  caller_holds_locks := rdq._holds_advisory_lock();
   perform rdq.policies(queues), rdq._check_handlers(handlers), rdq._check_work(span);
   settings := rdq._session_settings();
   -- So the first task gets what all others get.
@@ -66,6 +68,10 @@ begin
       continue;
     end if;
     empty_claims := 0;
+    if not caller_holds_locks then
+      -- After the commit, so that the next holder of a handler's lock sees its work.
+      perform pg_catalog.pg_advisory_unlock_all();
+    end if;
     if outcome = 'UNROUTABLE' and handler <> all (warned) then
       raise warning 'rdq: a task of handler "%" is released for a minute: %', handler, failure ->> 'message';
       warned := warned || handler;
@@ -102,6 +108,8 @@ language plpgsql
 as $$
 declare
   task record;
+  callers_objects constant oid[] := rdq._temporary_objects();
+  callers_commands text[];
   attempt record;
   is_stale boolean;
 begin
@@ -119,18 +127,25 @@ begin
     outcome := 'LOST';
     return;
   end if;
-  attempt := rdq._call_handler(
-    handlers, handler, task.payload, task.task_id,
-    is_event => task.headers ? 'rdq.event', is_edited => rdq.is_edited(task.task_id, task.claim_token), checks_deferred => true
-  );
-  outcome := attempt.outcome;
-  failure := attempt.failure;
+  callers_commands := rdq._closing_commands();
+  failure := rdq._set_input_settings(task.headers ->> 'rdq_settings');
+  if failure is null then
+    attempt := rdq._call_handler(
+      handlers, handler, task.payload, task.task_id, is_event => task.headers ? 'rdq.event',
+      is_edited => rdq.is_edited(task.task_id, task.claim_token), checks_deferred => true
+    );
+    outcome := attempt.outcome;
+    failure := attempt.failure;
+  else
+    outcome := 'FAILS';
+  end if;
   -- First the role, because the one that a handler has set may have no access to rdq.
   if session_user <> settings ->> 'session_authorization' then
     perform pg_catalog.set_config('session_authorization', settings ->> 'session_authorization', false);
   end if;
   perform pg_catalog.set_config('role', settings ->> 'role', false);
-  perform rdq._restore_settings(settings);
+  -- An open cursor would keep its table from being dropped.
+  perform rdq._restore_settings(settings), rdq._close_others(callers_commands), rdq._drop_temporary(callers_objects);
 
   if outcome = 'SUCCEEDS' then
     is_stale := not rdq.complete(task.task_id, task.claim_token);

@@ -10,7 +10,8 @@ as $$
   select 'dedupe_key', dedupe_key collate "C" where rdq._has(dedupe_key, sieves, pattern)
   union all
   select 'header', h.key || '=' || h.value
-  from jsonb_each_text(headers) h
+  -- A search for a person called Sofia must not offer every task of that time zone for erasure.
+  from jsonb_each_text(headers - 'rdq_settings') h
   where rdq._has(headers::text, sieves, '') and rdq._has(h.key || '=' || h.value, sieves, pattern)
   union all
   select 'payload', rdq._readable(payload) where rdq._has(payload, sieves, pattern)

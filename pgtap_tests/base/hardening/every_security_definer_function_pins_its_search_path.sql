@@ -22,7 +22,9 @@ select is_empty(
     cross join regexp_matches(regexp_replace(p.prosrc, E'--[^\n]*|''[^'']*''', '', 'g'), '(?<![.a-z0-9_])([a-z0-9_]+)[(]', 'g') m (found)
     where p.pronamespace = 'rdq'::regnamespace
       and p.proname in ('work', '_work_on_one', 'guard', 'rehearse', '_call_handler', '_call_and_undo', '_misfit', '_restore_settings',
-        '_session_settings')
+        '_session_settings', '_arguments_as_input', '_as_input', '_cast_back', '_convert', '_is_convertible',
+        '_misfit_column', '_set_input_settings', '_temporary_objects', '_drop_temporary', '_closing_commands',
+        '_close_others')
       and m.found[1] not in ('coalesce', 'nullif', 'greatest', 'least')
   $$,
   'what runs with the path of the caller names the schema of each function that it calls');

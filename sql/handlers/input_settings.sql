@@ -1,0 +1,53 @@
+-- Input settings: a retry and a rehearsal read a payload as the guarded call did.
+--
+-- What 03/04/2022 or 09:00 means depends on the session. So a guard notes the settings that decide it in the header
+-- rdq_settings, as the text of a JSON object, and rdq.submit_row notes that of money. They hold for the whole handler,
+-- which may take a text and cast it itself. A task without the header is read with the settings of its worker.
+--
+-- Any producer can write that header. So only the settings of one list are ever taken from it.
+
+-- Returns the settings that change how a text is read as a value. None of them gives a right, or selects an object.
+create or replace function rdq._input_settings() returns text[]
+language sql immutable
+return '{datestyle, intervalstyle, timezone, timezone_abbreviations, lc_monetary, lc_numeric, lc_time, array_nulls,
+  xmloption}'::text[];
+
+-- Returns the headers that carry the input settings of this session.
+create or replace function rdq._input_headers() returns jsonb
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  return (
+    select jsonb_build_object('rdq_settings', jsonb_object_agg(s.name, current_setting(s.name))::text)
+    from unnest(rdq._input_settings()) s (name)
+  );
+end
+$$;
+
+-- Sets the input settings of a header rdq_settings until the transaction ends. If it cannot, it sets none and returns
+-- the task's failure, because other settings could give the handler other values.
+create or replace function rdq._set_input_settings(header text) returns jsonb
+language plpgsql strict
+as $$
+declare
+  settings jsonb;
+  name text;
+begin
+  settings := header::jsonb;
+  if pg_catalog.jsonb_typeof(settings) <> 'object' then
+    raise data_exception;
+  end if;
+  foreach name in array rdq._input_settings() loop
+    -- Some of them read a file whenever they are set.
+    if settings ->> name <> pg_catalog.current_setting(name) then
+      perform pg_catalog.set_config(name, settings ->> name, true);
+    end if;
+  end loop;
+  return null;
+exception when others then
+  return rdq._payload_failure(
+    'the header rdq_settings ' || coalesce('has a ' || name || ' that this server refuses', 'is not a JSON object')
+  );
+end
+$$;

@@ -1,0 +1,173 @@
+-- Leftovers: what a handler creates in its session must not reach the next task, and what the caller had must stay.
+--
+-- So the session's objects are listed before a handler runs, and all others are removed after it. That happens in the
+-- transaction of its work, so no cancel can come between the two. session.sql does the same for settings.
+
+-- Returns the tables, views, sequences, types, functions and other objects in this session's temporary schema.
+create or replace function rdq._temporary_objects() returns oid[]
+language plpgsql stable
+as $$
+begin
+  if pg_catalog.pg_my_temp_schema() = 0 then
+    return '{}';
+  end if;
+  -- Walks pg_depend_reference_index.
+  return array (
+    select d.objid
+    from pg_catalog.pg_depend d
+    where d.refclassid = 'pg_catalog.pg_namespace'::regclass and d.refobjid = pg_catalog.pg_my_temp_schema()
+  );
+end
+$$;
+
+-- Drops the temporary objects but for those that are kept, and warns of any that it cannot drop.
+create or replace function rdq._drop_temporary(kept oid[]) returns void
+language plpgsql
+as $$
+declare
+  problem text;
+begin
+  if rdq._temporary_objects() <@ kept or rdq._try_to_drop(kept) is null then
+    return;
+  end if;
+  problem := rdq._try_to_drop_as_owner(kept);
+  if problem is not null then
+    -- Not an error: the table may be "on commit drop", which no catalogue shows.
+    raise warning 'rdq: the next task may see a temporary object of this one: %', problem
+      using hint = 'Let the handler drop what it creates.';
+  end if;
+end
+$$;
+
+-- Drops what it can of the temporary objects that are not kept. Returns the last error, or null.
+create or replace function rdq._try_to_drop(kept oid[]) returns text
+language plpgsql
+set search_path = pg_catalog, pg_temp
+set client_min_messages = warning
+as $$
+declare
+  leftover record;
+  named record;
+  problem text;
+begin
+  for leftover in
+    select d.classid, d.objid
+    from pg_depend d
+    where d.refclassid = 'pg_namespace'::regclass and d.refobjid = pg_my_temp_schema() and d.objid <> all (kept)
+      -- An internal part, such as the sequence of an identity column, goes with its whole.
+      and not exists (
+        select from pg_depend i where (i.classid, i.objid, i.objsubid, i.deptype) = (d.classid, d.objid, 0, 'i')
+      )
+  loop
+    if leftover.classid = 'pg_type'::regclass then
+      -- PostgreSQL would keep the handler's plans, which name the dropped type by its oid.
+      discard plans;
+    end if;
+    named := pg_identify_object(leftover.classid, leftover.objid, 0);
+    continue when named.identity is null;  -- it went with an earlier one
+    begin
+      if kept = '{}' then
+        -- Unlike "drop", this does not ask who owns an object.
+        discard temp;
+      else
+        execute format('drop %s %s cascade', replace(named.type, 'statistics object', 'statistics'), named.identity);
+      end if;
+    exception when others then
+      problem := sqlerrm;
+    end;
+  end loop;
+  return problem;
+end
+$$;
+
+-- Does _try_to_drop() for the objects of a handler that ran as another role. It drops nothing that the caller could
+-- not drop with "discard temp".
+create or replace function rdq._try_to_drop_as_owner(kept oid[]) returns text
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  perform rdq._require_anywhere(case when rdq._queue_patterns('worker') = '{}' then 'producer' else 'worker' end);
+  return rdq._try_to_drop(kept);
+end
+$$;
+
+-- Does _drop_temporary() after a guarded call, whose transaction goes on. Raises 53200 if that has dropped too many.
+create or replace function rdq._drop_after_guard(kept oid[]) returns void
+language plpgsql
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  -- A table has about ten locks, with its types, its key and its TOAST table. As many again are left to others.
+  locks_per_object constant integer := 20;
+  objects constant oid[] := rdq._temporary_objects();
+  dropped bigint;
+begin
+  if objects <@ kept then
+    return;
+  end if;
+  -- A deferred trigger that has yet to fire may need what was collected for it in a temporary table.
+  if exists (
+    select from pg_trigger t
+    where t.tgdeferrable and not t.tgisinternal and (
+      pg_stat_get_xact_tuples_inserted(t.tgrelid) + pg_stat_get_xact_tuples_updated(t.tgrelid)
+        + pg_stat_get_xact_tuples_deleted(t.tgrelid) > 0
+      or not current_setting('track_counts')::boolean
+    )
+  ) then
+    raise warning 'rdq: the temporary objects of a guarded call stay, because a deferred trigger may need them'
+      using hint = 'The next call sees them. Let the handler drop those that only it needs.';
+    return;
+  end if;
+  -- A dropped object stays locked until the commit, and a full lock table fails every session of the server. The error
+  -- undoes the call, which frees its locks, and leaves it to a worker.
+  dropped := coalesce(nullif(current_setting('rdq.dropped_objects', true), ''), '0')::bigint
+    + (select count(*) from unnest(objects) o (id) where o.id <> all (kept));
+  if dropped * locks_per_object
+    > current_setting('max_locks_per_transaction')::bigint * current_setting('max_connections')::bigint
+  then
+    raise out_of_memory using message = 'the guarded calls of this transaction have created too many temporary objects';
+  end if;
+  perform set_config('rdq.dropped_objects', dropped::text, true), rdq._drop_temporary(kept);
+end
+$$;
+
+-- Returns the commands that would close this session's cursors, and free the statements that it has prepared in SQL.
+create or replace function rdq._closing_commands() returns text[]
+language plpgsql
+as $$
+begin
+  return array (
+    select 'close ' || pg_catalog.quote_ident(c.name) from pg_catalog.pg_cursor() c
+    union all
+    select 'deallocate ' || pg_catalog.quote_ident(s.name) from pg_catalog.pg_prepared_statement() s where s.from_sql
+  );
+end
+$$;
+
+-- Runs the _closing_commands() but for those that are kept. Not even a rollback frees a prepared statement.
+create or replace function rdq._close_others(kept text[]) returns void
+language plpgsql
+as $$
+declare
+  command text;
+begin
+  foreach command in array rdq._closing_commands() loop
+    if command <> all (kept) then
+      execute command;
+    end if;
+  end loop;
+end
+$$;
+
+-- Tells whether this session holds an advisory lock. It copies the server's lock table, so it is not for each task.
+create or replace function rdq._holds_advisory_lock() returns boolean
+language plpgsql
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  return exists (select from pg_locks l where l.locktype = 'advisory' and l.pid = pg_backend_pid());
+exception when insufficient_privilege then
+  return true;  -- so that none is released
+end
+$$;

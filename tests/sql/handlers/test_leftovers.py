@@ -1,0 +1,175 @@
+"""Each task starts without what the last has left in the session, and the caller's own stays."""
+
+import pytest
+
+from tests.sql.handlers.workers import column, value
+
+pytestmark = pytest.mark.usefixtures("jobs")
+
+WORK = "call rdq.work('{q}', 'jobs')"
+TASKS = 3
+EACH = "jsonb_build_object('n', n)) from generate_series(1, %s) n"
+GUARD = f"select rdq.guard('q', 'jobs', 'report', {EACH}"
+SUBMIT = f"select rdq.submit('q', 'report', {EACH}"
+TABLES = "select relname from pg_class where relnamespace = pg_my_temp_schema()"
+# A row of an earlier task would violate the key of the ledger.
+SCRATCH = """
+    create temporary table if not exists scratch (id int);
+    insert into scratch values (n);
+    insert into jobs.ledger table scratch;"""
+EVERY_KIND = f"""{SCRATCH}
+    create temporary table "A b" (a serial, b int generated always as identity) on commit drop;
+    create temporary table whole (id int primary key) partition by list (id);
+    create temporary table part partition of whole default;
+    create temporary view shown as table scratch;
+    create temporary sequence counter;
+    create type pg_temp.mood as enum ('calm');
+    create type pg_temp.pair as (a int, b pg_temp.mood);
+    create type pg_temp.span as range (subtype = int);
+    create domain pg_temp.amount as int;
+    create function pg_temp.one(int) returns int return 1;
+    assert nextval('counter') = pg_temp.one(n);
+    perform to_json('calm'::pg_temp.mood);"""
+
+
+@pytest.fixture
+def caller(db, roles, jobs):
+    """Return a function that connects as a role with only one capability."""
+
+    def connect(capability):
+        role = roles.grant(roles.create(capability), capability, "q")
+        db.execute(f"grant usage on schema jobs to {role}; grant all on jobs.ledger to {role}")
+        session = roles.connect(role)
+        session.row_factory = db.row_factory
+        return session
+
+    return connect
+
+
+def define(db, body, security="invoker"):
+    db.execute(
+        f"create function jobs.report(n int) returns void language plpgsql security {security}"
+        f" as $$ declare c refcursor; begin {body} end $$"
+    )
+
+
+def work(db, session):
+    db.execute(SUBMIT, [TASKS])
+    session.execute(WORK)
+
+
+def guard(_, session):
+    session.execute(GUARD, [TASKS])
+
+
+def assert_all_done(db, count=TASKS):
+    assert column(db, "select last_message from rdq.tasks where status <> 'SUCCEEDED'") == []
+    assert value(db, "select count(*) from jobs.ledger") == count
+
+
+@pytest.mark.parametrize("security", ["invoker", "definer"])
+@pytest.mark.parametrize("own", [[], ["mine"]], ids=["alone", "beside the caller's"])
+@pytest.mark.parametrize(("run", "capability"), [(work, "worker"), (guard, "producer")])
+def test_temporary_objects_end_with_their_task(db, caller, run, capability, own, security):
+    define(db, EVERY_KIND, security)
+    owner = value(db, "select nspowner::regrole::text from pg_namespace where nspname = 'rdq'")
+    db.execute(f"""
+        alter function jobs.report owner to {owner};
+        grant usage on schema jobs to {owner}; grant all on jobs.ledger to {owner}""")
+    session = caller(capability)
+    notices = []
+    session.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    for name in own:
+        session.execute(f"create temporary table {name} as select 1")
+
+    run(db, session)
+
+    assert_all_done(db)
+    assert (column(session, TABLES), notices) == (own, [])
+
+
+@pytest.mark.parametrize("run", [work, guard])
+def test_a_handler_may_fill_the_callers_table_and_end_as_another_role(db, connect, run):
+    define(db, f"reset role; {SCRATCH} insert into mine values (n); set role pg_monitor;")
+    session = connect()
+    session.execute("create temporary table mine (n int)")
+
+    if run is guard:
+        session.execute(GUARD, [1])
+        assert value(session, "select current_user") == "pg_monitor"
+        session.execute("reset role")
+    else:
+        work(db, session)
+
+    assert column(session, "table mine") == column(db, "table jobs.ledger") != []
+    assert column(session, TABLES) == ["mine"]
+
+
+def test_a_table_that_cannot_be_dropped_is_named_and_fails_nothing(db):
+    define(db, f"{SCRATCH} open c for table scratch;")
+    notices = []
+    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+
+    assert column(db, GUARD, 1) == [None]
+
+    [warning] = notices
+    assert '"scratch"' in warning
+
+
+def test_cursors_and_prepared_statements_end_with_their_task(db, caller):
+    held = "execute 'declare held cursor with hold for select'; execute 'prepare ready as select';"
+    define(db, f"{SCRATCH} {held} open c for table scratch;")
+    session = caller("worker")
+    session.execute("prepare mine as select; declare mine cursor with hold for select")
+
+    work(db, session)
+
+    assert_all_done(db)
+    names = "select name from pg_cursors union all select name from pg_prepared_statements"
+    assert column(session, names) == ["mine"] * 2
+    db.execute("delete from jobs.ledger")
+    rehearse = "select outcome from rdq.rehearse('jobs', array(select task_id from rdq.tasks))"
+    assert column(caller("inspector"), rehearse) == ["SUCCEEDS"] * TASKS
+
+
+def test_an_advisory_lock_ends_with_its_task_but_the_callers_stays(db, connect):
+    define(db, "perform pg_advisory_lock(n), 1 / (n - 1);")
+    session = connect()
+    held = "select objid from pg_locks where locktype = 'advisory' and pid = pg_backend_pid()"
+
+    work(db, session)
+    assert column(session, held) == []
+
+    session.execute("select pg_advisory_lock(77)")
+    work(db, session)
+    assert 77 in column(session, held)
+
+
+def test_a_guard_leaves_a_table_to_a_deferred_trigger(db):
+    db.execute("""
+        create function jobs.total() returns trigger language plpgsql as $$ begin
+          update jobs.ledger set note = (select count(*) from changed); return null;
+        end $$;
+        create constraint trigger total after insert on jobs.ledger initially deferred
+        for each row execute function jobs.total()""")
+    collect = "create temporary table if not exists changed (n int) on commit drop;"
+    define(db, f"{collect} insert into changed values (n); perform jobs.book(n);")
+
+    guard(db, db)
+
+    assert column(db, "select distinct note from jobs.ledger") == [str(TASKS)]
+
+
+def test_guards_leave_their_calls_to_a_worker_before_the_lock_table_is_full(db):
+    define(db, SCRATCH)
+    room_for_one = """
+        select set_config('rdq.dropped_objects', (current_setting('max_connections')::int
+          * current_setting('max_locks_per_transaction')::int / 20 - 1)::text, true)"""
+    with db.transaction():
+        db.execute(room_for_one)
+        guard(db, db)
+    assert column(db, "select last_error_class from rdq.tasks") == ["TRANSIENT"] * (TASKS - 1)
+
+    db.execute(WORK)
+
+    assert_all_done(db)
