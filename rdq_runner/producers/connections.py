@@ -3,15 +3,12 @@
 The statement goes through the application's library, never around it to the driver. Only the
 library knows the state of its transaction: SQLAlchemy, for example, tells asyncpg to begin when the
 first statement is sent, so a statement that went around it would be committed by itself.
-
-No library is imported here. If the application has not imported one, it has no object of it.
 """
 
 import asyncio
 import inspect
-import re
 import sys
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import (
     AbstractAsyncContextManager,
     AbstractContextManager,
@@ -21,67 +18,18 @@ from contextlib import (
     suppress,
 )
 from functools import partial
-from typing import Any, Final, LiteralString, NamedTuple, TypeVar
+from typing import Any, Final, TypeVar
 
 import psycopg
 from psycopg.rows import tuple_row
 
+from rdq_runner.producers.leaked_pools import watching, watching_async
 from rdq_runner.producers.libraries import PSYCOPG_POOLS, SESSIONS, database_of, is_instance
-from rdq_runner.producers.outage_errors import is_read_only
-from rdq_runner.producers.outages import FailedCall, note_commit
+from rdq_runner.producers.outages import note_commit
 from rdq_runner.producers.own_connection import OwnConnection
+from rdq_runner.producers.statements import Rows, Statement
 
 S = TypeVar("S")
-Rows = Sequence[Sequence[Any]]
-
-_PLACEHOLDER: Final = re.compile(r"%\((\w+)\)[sb]")
-
-
-class Statement(NamedTuple):
-    """A query with the named placeholders of psycopg, and their values.
-
-    :param pool_seconds: how long to wait for a pool of asyncpg. Other pools have their own limit.
-    :param call: the failed call that it stores. Only such a statement is repeated in an outage.
-    :param once_accepted: other parameters, for a repeat after a commit whose answer was lost.
-    """
-
-    query: LiteralString
-    parameters: Mapping[str, Any]
-    pool_seconds: float | None = None
-    call: FailedCall | None = None
-    once_accepted: Mapping[str, Any] | None = None
-
-    def begin(self) -> "Statement":
-        """Note that a try has got its connection, and return what it must send."""
-        if self.call:
-            self.call.is_connected = True
-            if self.call.is_accepted and self.once_accepted:
-                return self._replace(parameters=self.once_accepted)
-        return self
-
-    def answered(self, rows: Rows) -> Rows:
-        """Note the rows of a try before it commits, and return them."""
-        if self.call and any(task_id for (task_id,) in rows):
-            self.call.is_accepted = True
-        return rows
-
-    def forbid_repeat(self) -> None:
-        """Note that the transaction is the caller's."""
-        if self.call:
-            self.call.may_repeat = False
-
-    def needs_new_session(self, error: BaseException) -> bool:
-        """Whether to close the connection, since it may stay read-only when new ones can write.
-
-        Close it before any rollback. Only then does a pooler drop its own connection to the server.
-        """
-        return bool(self.call and self.call.may_repeat and is_read_only(error))
-
-    def written(self, placeholder: Callable[[str], str]) -> str:
-        """Return the query with the placeholders of another library, made from their names."""
-        return _PLACEHOLDER.sub(lambda found: placeholder(found[1]), self.query)
-
-
 Sender = Callable[[Any, Statement], Rows]
 AsyncSender = Callable[[Any, Statement], Awaitable[Rows]]
 
@@ -232,7 +180,11 @@ def _is_open_pool(returned: Any) -> bool:
 
 
 def _opened(open_one: Any, statement: Statement) -> Rows:
-    return _committed(open_one, statement, lambda: _returned(open_one(), statement))
+    def commit() -> Rows:
+        with watching(open_one, returned := open_one()):
+            return _returned(returned, statement)
+
+    return _committed(open_one, statement, commit)
 
 
 def _returned(returned: Any, statement: Statement) -> Rows:
@@ -290,6 +242,11 @@ async def _try_async(open_one: Any, statement: Statement) -> Rows:
     connection = open_one()
     if inspect.isawaitable(connection) and not isinstance(connection, AbstractAsyncContextManager):
         connection = await connection
+    async with watching_async(open_one, connection):
+        return await _returned_async(connection, statement)
+
+
+async def _returned_async(connection: Any, statement: Statement) -> Rows:
     if _blocks(connection):
         # It is too late to refuse it: a failed call depends on this statement.
         return await asyncio.to_thread(_returned, connection, statement)

@@ -22,8 +22,9 @@ from uuid import UUID
 from rdq_runner.database.functions import SUBMIT, SUBMIT_MANY, SUBMIT_PLAIN
 from rdq_runner.producers import tracing
 from rdq_runner.producers.call_ids import new_id
-from rdq_runner.producers.connections import Rows, Statement, is_source, send, send_async
+from rdq_runner.producers.connections import is_source, send, send_async
 from rdq_runner.producers.outages import FailedCall
+from rdq_runner.producers.statements import Rows, Statement
 from rdq_runner.tasks import payload_types, unset_fields
 from rdq_runner.tasks.batches import stacks_once
 from rdq_runner.tasks.outcomes import describe

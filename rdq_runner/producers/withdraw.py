@@ -3,7 +3,8 @@
 from dataclasses import dataclass
 
 from rdq_runner.database.functions import WITHDRAW
-from rdq_runner.producers.connections import Rows, Statement, send, send_async
+from rdq_runner.producers.connections import send, send_async
+from rdq_runner.producers.statements import Rows, Statement
 from rdq_runner.producers.submit import Name, as_text
 
 

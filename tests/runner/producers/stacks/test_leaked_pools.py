@@ -1,0 +1,76 @@
+"""A function that opens a pool for each submit does not fill the server, and loses no pool."""
+
+import asyncio
+from contextlib import AsyncExitStack
+
+import pytest
+
+from rdq_runner.producers import leaked_pools
+from rdq_runner.text.logs import Rarely
+from tests.runner.producers.stacks.sources import ENGINES, POOLS, fail, opened
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.usefixtures("queue")
+
+WARNING = "keeps returning new pools"
+
+
+def sessions(db):
+    query = (
+        "select pid from pg_stat_activity"
+        " where datname = current_database() and backend_type = 'client backend'"
+    )
+    return {*db.execute(query)}
+
+
+@pytest.fixture(autouse=True)
+def new_process(monkeypatch):
+    leaked_pools._processes.clear()
+    monkeypatch.setattr(leaked_pools, "_rarely", Rarely())
+
+
+@pytest.mark.parametrize("kind", [*POOLS, *ENGINES, "sessions", "async sessions"])
+def test_earlier_pools_lose_their_idle_connections_and_still_work(kind, database, db, caplog):
+    async def application():
+        async with AsyncExitStack() as stack:
+            before, pools = sessions(db), []
+            for _ in range(5):
+                pools.append(await opened(kind, database, stack))
+                await fail(kind, lambda: pools[-1])
+            await asyncio.sleep(0.3)  # in which a pool might connect again
+            await asyncio.to_thread(wait_until, lambda: len(sessions(db) - before) <= 2)
+            await asyncio.gather(*(fail(kind, pools[0]) for _ in range(3)))
+
+    asyncio.run(application())
+    assert db.execute("select from rdq.tasks").rowcount == 8
+    assert caplog.text.count(WARNING) == 1
+
+
+@pytest.mark.parametrize("kind", ["pool", "async asyncpg pool", "psycopg engine"])
+def test_the_pools_of_tenants_keep_their_connections_once_they_return(kind, database, db):
+    async def each_fails(pools):
+        turns = iter(pools)
+        for _ in pools:
+            await fail(kind, lambda: next(turns))
+
+    async def application():
+        async with AsyncExitStack() as stack:
+            pools = [await opened(kind, database, stack) for _ in range(3)]
+            await each_fails(pools * 2)
+            kept = sessions(db)
+            await each_fails(pools * 2)
+            assert kept <= sessions(db)
+
+    asyncio.run(application())
+
+
+def test_a_connection_that_is_in_use_stays_open(database):
+    async def application():
+        async with AsyncExitStack() as stack:
+            pools = [await opened("async asyncpg pool", database, stack) for _ in range(4)]
+            async with pools[-1].acquire() as held:
+                while pools:
+                    await fail("async", lambda: pools.pop())
+                assert await held.fetchval("select 1") == 1
+
+    asyncio.run(application())
