@@ -24,9 +24,17 @@ import psycopg
 from psycopg.rows import tuple_row
 
 from rdq_runner.producers.leaked_pools import watching, watching_async
-from rdq_runner.producers.libraries import PSYCOPG_POOLS, SESSIONS, database_of, is_instance
+from rdq_runner.producers.libraries import (
+    PSYCOPG_POOLS,
+    SESSION_MAKERS,
+    SESSIONS,
+    database_of,
+    discard,
+    is_instance,
+)
 from rdq_runner.producers.outages import note_commit
 from rdq_runner.producers.own_connection import OwnConnection
+from rdq_runner.producers.pool_backoff import end_backoff, end_backoff_async
 from rdq_runner.producers.statements import Rows, Statement
 
 S = TypeVar("S")
@@ -85,7 +93,7 @@ def async_sender(connection: object) -> AsyncSender:
 def is_source(connection: object) -> bool:
     """Whether rdq gets a connection from it and commits, instead of joining a transaction."""
     is_known = _find(_SENDERS, connection) or _find(_ASYNC_SENDERS, connection)
-    return not is_known or bool(database_of(connection))
+    return not is_known or is_instance(connection, *SESSION_MAKERS) or bool(database_of(connection))
 
 
 def _find(senders: Mapping[str, S], connection: object) -> S | None:
@@ -181,6 +189,8 @@ def _is_open_pool(returned: Any) -> bool:
 
 def _opened(open_one: Any, statement: Statement) -> Rows:
     def commit() -> Rows:
+        if statement.call:
+            end_backoff(open_one, statement.call)
         with watching(open_one, returned := open_one()):
             return _returned(returned, statement)
 
@@ -211,7 +221,7 @@ def _commit(connection: Any, statement: Statement) -> Rows:
                 rows = statement.answered(send(connection, statement.begin()))
             except Exception as error:
                 if statement.needs_new_session(error):
-                    getattr(connection, "invalidate", connection.close)()
+                    discard(connection)
                 raise
         with _unless_in_block():
             connection.commit()
@@ -239,6 +249,8 @@ async def _opened_async(open_one: Any, statement: Statement) -> Rows:
 
 
 async def _try_async(open_one: Any, statement: Statement) -> Rows:
+    if statement.call:
+        await end_backoff_async(open_one, statement.call)
     connection = open_one()
     if inspect.isawaitable(connection) and not isinstance(connection, AbstractAsyncContextManager):
         connection = await connection
@@ -275,8 +287,9 @@ async def _commit_async(connection: Any, statement: Statement) -> Rows:
             try:
                 rows = statement.answered(await send_async(connection, statement.begin()))
             except Exception as error:
-                if statement.needs_new_session(error):
-                    await getattr(connection, "invalidate", connection.close)()
+                closing = statement.needs_new_session(error) and discard(connection)
+                if inspect.isawaitable(closing):
+                    await closing
                 raise
         with _unless_in_block():
             await connection.commit()

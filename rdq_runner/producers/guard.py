@@ -73,7 +73,8 @@ def guard(
     :param connection: as for `submit`. With a connection or session, the task becomes part of its
         open transaction. With a connection string or a pool, it is committed at once. Do not give
         a pool whose connections the callers hold. A guard waits as long as the pool allows, and 30
-        seconds for one of asyncpg.
+        seconds for one of asyncpg. Where rdq commits, it also waits through the first 30 seconds in
+        which the database is down or read-only.
     :param payload: the payload of the task; it is encoded before the block can change it.
     :param reraise: raise the exception of the block again after the task was submitted.
     :param http_errors: as for a handler, let an HTTP error's status decide its class, obey its

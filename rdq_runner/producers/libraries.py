@@ -26,6 +26,14 @@ def is_instance(value: object, *paths: str) -> bool:
     return any(isinstance(value, getattr(sys.modules.get(at), name, ())) for at, _, name in names)
 
 
+def discard(connection: Any) -> object:
+    """End a connection without a rollback. That of async SQLAlchemy returns an awaitable."""
+    if isinstance(connection, psycopg.BaseConnection):
+        connection.pgconn.finish()  # with close_returns, close() would put it back into its pool
+        return None
+    return getattr(connection, "invalidate", connection.close)()
+
+
 @lru_cache
 def without_password(dsn: str) -> str:
     """Return what names the database and the role. A password may be new for each submit."""
@@ -39,7 +47,7 @@ def database_of(source: Any) -> Hashable:
     """
     source = source.__self__ if inspect.ismethod(source) else source
     if isinstance(source, str):
-        with suppress(psycopg.ProgrammingError):
+        with suppress(psycopg.ProgrammingError, UnicodeError):
             return without_password(str(source))
     if is_instance(source, *SESSION_MAKERS):
         return database_of(source.kw.get("bind"))
@@ -54,6 +62,12 @@ def database_of(source: Any) -> Hashable:
     return None
 
 
+def _databases(values: list[Any]) -> Hashable:
+    # Not isinstance(), which would make a framework's lazy object load its value.
+    packages = ("builtins", "asyncpg", "psycopg", "sqlalchemy")
+    return tuple(database_of(v) for v in values if type(v).__module__.startswith(packages))
+
+
 def getter_key(getter: Any) -> Hashable:
     """Return a key for a function that returns connections: its code, and the databases it holds.
 
@@ -61,11 +75,11 @@ def getter_key(getter: Any) -> Hashable:
     """
     if isinstance(getter, partial):
         held = [*getter.args, *getter.keywords.values()]
-        return getter_key(getter.func), tuple(map(database_of, held))
+        return getter_key(getter.func), _databases(held)
     getter = inspect.unwrap(getter)
     held = [getter, *(getattr(getter, "__defaults__", None) or ())]
     for cell in getattr(getter, "__closure__", None) or ():
         with suppress(ValueError):  # the variable has no value yet
             held.append(cell.cell_contents)
     code: Any = getattr(getter, "__code__", type(getter))
-    return code, tuple(map(database_of, held))
+    return code, _databases(held)

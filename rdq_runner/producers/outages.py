@@ -131,6 +131,8 @@ class FailedCall:
         """Whether a try has got as far as its commit, so that the task may exist."""
         self.seconds_left = self._patience = PATIENCE_SECONDS if patience is None else patience
         """How long the current try may wait for a connection."""
+        self.is_in_outage = False
+        """Whether the database was known to be away when the current try began."""
         self._asked_at = self._began_at = time.monotonic()
         self._deadline = math.inf
         self._database = _Database()
@@ -178,8 +180,9 @@ class FailedCall:
             if is_back or deadline == math.inf or database.admits(now, is_repeat):
                 database.tries[self] = self._began_at = now
                 database.repeated_at = now if is_repeat else database.repeated_at
+                self.is_in_outage = not is_back and deadline < math.inf
                 # After the deadline a try gets the full time, or a slow server would never be back.
-                is_waiting = not is_back and now < deadline < math.inf
+                is_waiting = self.is_in_outage and now < deadline
                 self.seconds_left = deadline - now if is_waiting else self._patience
                 self.is_connected = False
                 return True

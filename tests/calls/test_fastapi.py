@@ -1,13 +1,17 @@
 """The payments recipe's application, whose runner shares its engine, lives through an outage."""
 
 import asyncio
+import time
 from urllib.parse import urlencode
 from uuid import uuid4
 
 import httpx
+import psycopg
+import pytest
 from psycopg.conninfo import conninfo_to_dict
 
 from tests.calls.partner import Partner
+from tests.runner.conftest import own_server  # noqa: F401
 from tests.support.documents import blocks, paste
 from tests.support.waiting import wait_until
 
@@ -50,3 +54,69 @@ def test_forty_failed_calls_are_stored_and_arrive_under_one_key_each(database, d
         asyncio.run(story(shop["app"]))
     pairs = {(request.order["id"], request.key) for request in partner.requests}
     assert (len(partner.requests), len(pairs), len({key for _, key in pairs})) == (81, 41, 41)
+
+
+def restart(server, partner):
+    server.stop()
+    partner.may_answer.set()
+    time.sleep(3)
+    server.start()
+
+
+def failover(server, partner):
+    server.stop()
+    (server.data / "standby.signal").touch()
+    server.start()
+    partner.may_answer.set()
+    time.sleep(5)
+    with psycopg.connect(server.dsn(), autocommit=True) as db:
+        db.execute("select pg_promote()")
+
+
+@pytest.mark.parametrize("outage", [restart, failover])
+def test_every_charge_is_recorded_or_stored_once_through_an_outage(outage, request, monkeypatch):
+    def column(query):
+        with psycopg.connect(dsn) as db:
+            return sorted(value for (value,) in db.execute(query))
+
+    async def story(app):
+        def place():
+            order = {"id": str(uuid4()), "card": "tok", "cents": 1}
+            requests[order["id"]] = asyncio.create_task(client.post("/orders", json=order))
+
+        transport = httpx.ASGITransport(app, raise_app_exceptions=False)
+        client, requests = httpx.AsyncClient(transport=transport, base_url="http://shop.test"), {}
+        async with app.router.lifespan_context(app), client:
+            for _ in range(10):
+                place()
+            await asyncio.to_thread(wait_until, lambda: len(partner.requests) == 10)
+            away = asyncio.create_task(asyncio.to_thread(outage, server, partner))
+            while not away.done():
+                await asyncio.wait([away], timeout=0.2)
+                place()
+            await asyncio.gather(away, *requests.values())
+
+            # A request that could not insert its order has failed before the charge.
+            charged = sorted(charge.order["id"] for charge in partner.requests)
+            stored = column(
+                "select convert_from(payload, 'UTF8')::json #>> '{order,id}' from rdq.task"
+            )
+            assert all(requests[order].result().is_success for order in charged)
+            assert sorted(stored + column(paid)) == charged
+            assert len(stored) >= 10
+            column("select rdq.resume_queue('payments')")
+            await asyncio.to_thread(wait_until, lambda: column(paid) == charged, 90)
+            assert len({charge.key for charge in partner.requests}) == len(charged)
+
+    server = request.getfixturevalue("own_server")
+    dsn, paid = server.dsn(), "select id::text from orders where state = 'paid'"
+    paste(dsn, blocks(RECIPE, "sql")[0])
+    column("""select rdq.alter_queue('payments', '{"ladder": ["10ms"]}')""")
+    column("select rdq.pause_queue('payments')")
+    with Partner() as partner:
+        partner.may_answer.clear()
+        partner.answer(200)
+        monkeypatch.setenv("RDQ_DSN", f"postgresql:///?{urlencode(conninfo_to_dict(dsn))}")
+        monkeypatch.setenv("BANK_URL", partner.url)
+        exec(blocks(RECIPE, "python")[2], shop := {"__name__": __name__})
+        asyncio.run(story(shop["app"]))

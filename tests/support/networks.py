@@ -30,6 +30,7 @@ class Network:
         self._silent = False
         self._cut = False
         self._ended = False
+        self._cuts_at: bytes | None = None
         self._ends: dict[socket.socket, socket.socket] = {}
         self._waiting: list[socket.socket] = []
         self._forgotten: list[socket.socket] = []
@@ -64,6 +65,10 @@ class Network:
             for end in self._ends:
                 with suppress(OSError):  # the other side may have ended it
                     end.shutdown(socket.SHUT_RDWR)
+
+    def cut_at_commit(self) -> None:
+        """Cut when the server next confirms a commit, so that its client never hears of it."""
+        self._cuts_at = b"C\0\0\0\x0bCOMMIT\0"
 
     def forget(self) -> None:
         """Let nothing through on the connections of now, for ever; new ones are as any."""
@@ -111,7 +116,10 @@ class Network:
     def _forward(self, source: socket.socket) -> None:
         target = self._ends[source]
         with suppress(OSError):
-            if data := source.recv(65536):
+            data = source.recv(65536)
+            if self._cuts_at and self._cuts_at in data:
+                self._cut, self._cuts_at = True, None
+            elif data:
                 target.sendall(data)
                 return
         for end in (source, target):

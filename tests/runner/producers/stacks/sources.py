@@ -39,7 +39,8 @@ async def opened(kind, dsn, stack):
             (pool := stack.enter_context(ConnectionPool(dsn, min_size=2, open=False))).wait()
             return pool
         case ["async", "pool"]:
-            pool = await stack.enter_async_context(AsyncConnectionPool(dsn, min_size=2, open=False))
+            pool = AsyncConnectionPool(dsn, min_size=2, open=False, close_returns=True)
+            await stack.enter_async_context(pool)
             await pool.wait()
             return pool
         case ["async", "asyncpg", "pool"]:
