@@ -26,8 +26,9 @@ comment on function rdq.preview_run(text, jsonb, jsonb, uuid[], jsonb[], jsonb[]
 - `matched`: how many tasks it would take; `states` counts them by state
 - `groups`: their hundred largest causes, each with its most frequent messages and lanes. For dead letters that a filter selects the
   counts are exact; otherwise they are estimated from 2,000 tasks.
-- `warnings`: about tasks that are left out, that would probably die again, or that another run is about to take. Beyond
-  10,000 tasks, those about deadlines, dedupe keys and brokers are estimated from a sample of that size.
+- `warnings`: about tasks that are left out, that would probably die again, that have succeeded late, or that another run
+  is about to take. Beyond 10,000 tasks, those about deadlines, dedupe keys, late successes and brokers
+  are estimated from a sample of that size.
 - `seen_at`: give it to the start, with `matched` as `seen_count`
 
 Errors: those of `rdq.start_run`.';
@@ -93,6 +94,7 @@ begin
   end if;
   warnings := rdq._rival_warnings(run, task_ids, chosen) || case run.verb
     when 'redrive' then rdq._broker_warnings(run, task_ids) || rdq._letter_warnings(run, task_ids, classes) || rdq._edit_warnings(run, task_ids)
+      || rdq._late_success_warnings(run, task_ids, retrying)
       || case when states ? 'retrying' then rdq._retry_warnings(retrying) end || array(
       select 'nothing guards this redrive: if the fix did not work, it may send them all before it halts; slow start would try ten'
       where run.is_open and run.matched > 10

@@ -102,6 +102,44 @@ begin
 end
 $$;
 
+-- Warns of tasks whose worker has reported a success after it had lost its claim, since their last redrive. retrying
+-- are the selected tasks that are not dead.
+create or replace function rdq._late_success_warnings(run rdq.run, task_ids uuid[], retrying uuid[]) returns text[]
+language plpgsql stable
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+declare
+  selection constant jsonb := rdq._criteria(run);
+  -- Samples as _letter_warnings() does.
+  stride constant integer := greatest(ceil(run.matched / 10000.0), 1);
+  late bigint;
+begin
+  select least(stride * count(*), run.matched) into late
+  from (
+    select t.*
+    from (
+      select d.task_id, d.life from rdq._letters_of(run, selection, task_ids) d
+      union all
+      select g.id, (select d.life from rdq.due d where d.task_id = g.id) from unnest(retrying) g (id)
+    ) t
+    where uuid_hash_extended(t.task_id, 0) % stride = 0
+    offset 0
+  ) t
+  cross join lateral (
+    select from rdq.attempt a where a.task_id = t.task_id and a.life = t.life and a.late_outcome = 'SUCCEEDED' limit 1
+  ) a;
+  return array(
+    select concat(case when stride > 1 then 'about ' end, late, rdq._inflected(
+      ' {has|have} in fact succeeded late, after a cancel or an expired lease: a redrive does {its|their} work again',
+      late
+    ))
+    where late > 0
+  );
+end
+$$;
+
 -- Warns of retrying tasks whose next attempt is their last, since ending a backoff resets no budget.
 create or replace function rdq._retry_warnings(task_ids uuid[]) returns text[]
 language plpgsql stable
