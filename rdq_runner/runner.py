@@ -13,7 +13,8 @@ rdq-claims     claims tasks and starts their       a notification, the time of t
 rdq-reports    reports how attempts ended; after   the end of an attempt
                successes in lanes, claims too
 rdq-heartbeat  renews the leases                   a third of the shortest lease; a new lease
-                                                   that is shorter; a report that failed
+                                                   that is shorter; a report that failed;
+                                                   a waiting task that must be confirmed
 rdq-listener   hears PostgreSQL's notifications    a notification
 rdq-registry   updates ``rdq.runners``             about every 5 seconds
 =============  ==================================  ==========================================
@@ -173,7 +174,8 @@ class Runner:
     :param max_unreported: stop claiming while this many outcomes could not be reported to the
         database.
     :param claim_ahead: while handlers are quick, claim tasks before a slot is free for them. They
-        wait for at most a second. It is off if a handler or a queue has a limit of its own here.
+        wait for at most a second. It is off if a handler or a queue has a limit of its own here,
+        and where no notification of a cancel would arrive.
     :param metrics_port: serve ``/metrics``, ``/healthz`` and ``/readyz`` on this port. 0 chooses a
         free port, None serves nothing.
     :param metrics_address: the address to serve them on.
@@ -292,6 +294,8 @@ class Runner:
             finish=self._finish,
             gave_back=self._gave_back,
             give_up=self._give_up,
+            confirm_after=tuning.confirm_after_seconds,
+            confirm=self._confirm,
         )
 
         # What others see of the runner.
@@ -312,7 +316,12 @@ class Runner:
 
         # The threads that work with the database.
         self._heartbeat = Heartbeat(
-            Session(database, "heartbeat"), leases, plan.lease, metrics.lost, self._abandon_later
+            Session(database, "heartbeat"),
+            leases,
+            plan.lease,
+            metrics.lost,
+            self._abandon_later,
+            self._starts.confirmed,
         )
         self._claims = Claims(
             database,
@@ -344,6 +353,8 @@ class Runner:
             due=schedule.announced,
             died=metrics.announced,
             paused=self._starts.paused,
+            cancelled=self._starts.cancelled,
+            listening=self._starts.listening,
         )
         for loop in (self._reports, self._heartbeat, self._claims):
             database.when_back(loop.wake)
@@ -436,7 +447,7 @@ class Runner:
                 return
             self._end(self._claims)
             grace_until = time.monotonic() + (self._grace if grace is None else grace)
-            # That is soon, and saves them a release, which would send them to the end of the queue.
+            # That is soon, and saves them a release.
             self._leases.wait_for(
                 lambda: self._hurried or not self._leases.waiting_count,
                 grace_until - time.monotonic(),
@@ -538,6 +549,9 @@ class Runner:
         self._wake_reports()
         self._schedule.freed()
         return True
+
+    def _confirm(self, leases: Sequence[Lease]) -> None:
+        self._heartbeat.renew_now(leases)
 
     def _gave_back(self, were_overdue: bool) -> None:
         if were_overdue:

@@ -49,8 +49,12 @@ class Tuning:
     longest_wait_seconds: float = 1.0
     """Give back a task that was claimed ahead, and has found no slot for this long."""
 
+    confirm_after_seconds: float = 0.25
+    """Start a task that was claimed ahead only if the database has confirmed its lease within this
+    time. It is well above the usual wait, so that steady work needs no further heartbeat."""
+
     misjudged_seconds: float = 60.0
-    """After that, claim nothing ahead for this long: quick attempts do not predict the next."""
+    """Claim nothing ahead for this long after a task has found no slot in time."""
 
     listener_check_seconds: float = 15.0
     """Check this often that the connection on which nothing is heard still works."""

@@ -166,6 +166,7 @@ create table rdq.lease (
   attempt_no integer,
   has_key boolean,
   lane_id uuid,
+  -- The task's place in its lane. Without a lane, its place in the queue if it was claimed ahead (engine/place.sql).
   seq bigint,
   primary key (task_id)
 ) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);

@@ -112,6 +112,7 @@ HEAVY = (
     "runner/schema/test_yoyo.py",
     "runner/test_otel.py",
     "runner/test_start.py",
+    "runner/worker/test_ahead_on_and_off.py",
     "runner/worker/test_claim_ahead.py",
     "runner/worker/test_recovery.py::*not_done_again[[]fast stop]",
     "runner/worker/test_recovery.py::*not_done_again[[]proxy that refuses]",

@@ -504,7 +504,8 @@ class Functions:
         self._connection.execute("select pg_notify('rdq_probe', %s)", [token])
 
     def listen(self) -> None:
-        """Subscribe to the notifications of pauses, breakers, dead letters and due tasks."""
+        """Subscribe to the notifications of cancels, pauses, breakers, deaths and due tasks."""
+        self._connection.execute("listen rdq_cancel")
         self._connection.execute("listen rdq_pause")
         self._connection.execute("listen rdq_lane")
         self._connection.execute("listen rdq_dead")

@@ -47,6 +47,8 @@ class Lease:
     renewed_at: float
     renew_at: float
     """When the next renewal is due."""
+    confirmed_at: float = 0.0
+    """When a heartbeat last answered that the runner holds the task."""
     outcome: Outcome | None = None
     ended_at: float | None = None
     lost: bool = False

@@ -291,7 +291,8 @@ class Claims(Loop):
     def _claim_ahead(self, rdq: Functions) -> bool:
         """Claim tasks that may wait, if that pays; return whether it got all it asked for."""
         plan, queues = self._plan, self.queues.names
-        most = self._ahead.plan(more_is_due=self._schedule.more_is_due and queues != [])
+        is_possible = queues != [] and self._starts.may_hold
+        most = self._ahead.plan(more_is_due=self._schedule.more_is_due and is_possible)
         if not most:
             return False
         asked_at = time.monotonic()

@@ -36,6 +36,7 @@ class Heartbeat(Loop):
     :param lost: called with each lease that was lost while its handler ran.
     :param gone: called once with each of these of which the database says so. One that has only
         expired in an outage may still be ours.
+    :param answered: called after each renewal.
     """
 
     def __init__(
@@ -45,11 +46,13 @@ class Heartbeat(Loop):
         lease: timedelta | None,
         lost: Callable[[Lease], None],
         gone: Callable[[Lease], object],
+        answered: Callable[[], None],
     ) -> None:
         super().__init__(session)
         self._longest_patience = session.patience
         self._lost = lost
         self._gone = gone
+        self._answered = answered
         self._leases = leases
         self._lease = lease
         self._planned_at = float("inf")
@@ -64,7 +67,7 @@ class Heartbeat(Loop):
             self.wake()
 
     def renew_now(self, leases: Iterable[Lease]) -> None:
-        """Renew leases that could not be renewed while a report had locked them."""
+        """Renew leases at once: a report had locked them, or they wait for a confirmation."""
         for lease in leases:
             lease.renew_at = 0.0
         self.wake()
@@ -77,16 +80,18 @@ class Heartbeat(Loop):
         now = time.monotonic()
         if any(lease.renew_at <= now for lease in leases):
             kept = rdq.heartbeat(*ids_and_tokens(leases), lease=self._lease)
+            answered_at = time.monotonic()
             for lease in leases:
                 lease.plan_renewal(now)
                 if lease.claim.task_id in kept and self._leases.is_latest(lease):
-                    lease.renewed_at = now
+                    lease.renewed_at, lease.confirmed_at = now, answered_at
                     lease.is_gone = False
                 elif not (lease.is_gone or lease.is_committed):
                     lease.is_gone = True
                     self._cancel(lease, "lease lost")
                     if lease.outcome is None:
                         self._gone(lease)
+            self._answered()
         self._planned_at = min((lease.renew_at for lease in leases), default=float("inf"))
         return self._planned_at - now if leases else None
 

@@ -1,23 +1,24 @@
-"""Listens for PostgreSQL's notifications of due tasks, dead letters, pauses and breakers.
+"""Listens for PostgreSQL's notifications of due tasks, dead letters, pauses, cancels and breakers.
 
 Some poolers lend a server session for one transaction only, as PgBouncer does in transaction mode.
 They may accept LISTEN, but no notification ever arrives. A probe detects this. The runner then logs
 a warning once and relies on polling. It also polls while it gets no connection to listen on.
+In both cases it claims nothing ahead.
 """
 
 import logging
 import time
 from collections.abc import Callable, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import Final
-from uuid import uuid4
+from uuid import UUID, uuid4
 
 import orjson
 import psycopg
 
 from rdq_runner.database.functions import Functions
 from rdq_runner.database.session_loop import Loop
-from rdq_runner.database.sessions import Database, Session
+from rdq_runner.database.sessions import Database, Session, is_conflict
 from rdq_runner.text.logs import Rarely, say
 
 # How long `stop` may go unnoticed. A notification is heard at once.
@@ -39,6 +40,9 @@ class Listener(Loop):
         payload of the notification and the purpose of the session. This session does the listening
         because it reads all the time. One that does not would fill the server's notification queue.
     :param paused: called with the name of one of the runner's queues that was paused.
+    :param cancelled: called with cancelled tasks of these queues that a runner had claimed ahead.
+    :param listening: called with False when notifications may be missed, as at first, and with True
+        when they arrive from now on.
     """
 
     def __init__(
@@ -48,6 +52,8 @@ class Listener(Loop):
         due: Callable[[], None],
         died: Callable[[str, str], None],
         paused: Callable[[str], None],
+        cancelled: Callable[[set[UUID]], None] = lambda task_ids: None,
+        listening: Callable[[bool], None] = lambda is_listening: None,
     ) -> None:
         super().__init__(Session(database, "listener", self._opened))
         self._database = database
@@ -55,12 +61,15 @@ class Listener(Loop):
         self._due = due
         self._died = died
         self._paused = paused
+        self._cancelled = cancelled
+        self._listening = listening
         self._deaf = False
         self._warned = False
         self._check_at = 0.0
         self._rarely = Rarely()
         self.session.patience = database.tuning.listener_answer_seconds
         database.optional.add(self.session.purpose)
+        listening(False)
 
     def step(self, rdq: Functions) -> float:
         """Listen for a moment."""
@@ -75,6 +84,8 @@ class Listener(Loop):
                     self._died(notice.payload, session)
             elif notice.channel == "rdq_lane":
                 self._breaker_switched(notice.payload)
+            elif notice.channel == "rdq_cancel":
+                self._tasks_cancelled(notice.payload)
             elif not self._works_on(notice.payload):
                 pass
             elif notice.channel == "rdq_pause":
@@ -85,6 +96,8 @@ class Listener(Loop):
 
     def failed(self, error: psycopg.Error) -> float:
         """Return the pause before the next try, and say so if only the listener is missing."""
+        if not is_conflict(error):  # which leaves the session as it is
+            self._listening(False)
         database, event = self._database, "cannot listen: the runner polls"
         is_alone = self.session.purpose in database.missing and not database.out
         if is_alone and self._rarely.allows(event):
@@ -93,6 +106,13 @@ class Listener(Loop):
 
     def _works_on(self, queue: str) -> bool:
         return self._queues is None or queue in self._queues
+
+    def _tasks_cancelled(self, payload: str) -> None:
+        """Pass on the ids of a cancel. Ignore other payloads: any role can notify."""
+        with suppress(ValueError):
+            match orjson.loads(payload):
+                case {"queue": str(queue), "task_ids": [*ids]} if self._works_on(queue):
+                    self._cancelled({UUID(each) for each in ids if isinstance(each, str)})
 
     def _breaker_switched(self, payload: str) -> None:
         """Log that a lane has stopped or goes on. Ignore other payloads: any role can notify."""
@@ -114,10 +134,12 @@ class Listener(Loop):
                 self._due()
 
     def _opened(self, rdq: Functions) -> None:
+        self._listening(False)
         self._deaf = not hears(rdq, self._database, self.stopping.is_set)
         self._database.sessions_last = not self._deaf
         if not self._deaf:
             self._listen(rdq)
+            self._listening(True)
             self._due()
         elif not self._warned and not self.stopping.is_set():
             self._warned = True

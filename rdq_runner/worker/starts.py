@@ -5,18 +5,23 @@ does so, and it also serves those that come meanwhile. So no executor is called 
 if it ends an attempt right away.
 
 A waiting task is given back instead if it has waited for a second, if its lease has ended, if its
-queue was paused, or if the runner stops.
+claim was revoked (see `Revocations`), or if the runner stops. The database returns it to its place.
+
+A notification can be lost without a sign, as on a connection that has gone silent. So tasks that
+have waited for unusually long start only after a heartbeat has confirmed their leases.
 """
 
 import asyncio
 import logging
+import math
 import threading
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextvars import Context
 from itertools import groupby
 from operator import attrgetter
 from typing import Final
+from uuid import UUID
 
 from rdq_runner.database.timers import Timers
 from rdq_runner.tasks.executors import Executor, Finish, Routes
@@ -24,15 +29,14 @@ from rdq_runner.tasks.leases import Lease, Leases
 from rdq_runner.tasks.outcomes import Release
 from rdq_runner.text.logs import on_node, say, say_each
 from rdq_runner.worker.limits import Limits
+from rdq_runner.worker.revocations import Revocations
 
 NOT_STARTED: Final = Release("it was claimed ahead, and has not started")
-# A pause is remembered for longer than a claim that was sent before it may take.
-PAUSE_SECONDS: Final = 120.0
 _RUN: Final = attrgetter("run")
 
 
 class Starts:
-    """Starts attempts. All methods are for any thread.
+    """Starts attempts. Any thread may call it, but only the listener's says what it has heard.
 
     :param slots: how many handlers the runner runs at once.
     :param longest_wait: the seconds for which a task may wait.
@@ -40,6 +44,8 @@ class Starts:
     :param gave_back: called after waiting tasks were given back, with whether they had waited for
         too long.
     :param give_up: called with the error if a waiting task cannot be handed to its executor.
+    :param confirm_after: the seconds after which a waiting task's lease must be confirmed again.
+    :param confirm: asks for a heartbeat, whose thread then calls `confirmed`.
     """
 
     def __init__(
@@ -54,6 +60,8 @@ class Starts:
         finish: Finish,
         gave_back: Callable[[bool], None],
         give_up: Callable[[BaseException], None],
+        confirm_after: float = math.inf,
+        confirm: Callable[[Sequence[Lease]], None] = lambda leases: None,
     ) -> None:
         self._routes = routes
         self._limits = limits
@@ -64,10 +72,12 @@ class Starts:
         self._finish = finish
         self._gave_back = gave_back
         self._give_up = give_up
+        self._confirm_after = confirm_after
+        self._confirm = confirm
         self._starting = threading.Lock()
         self._planned: set[asyncio.AbstractEventLoop] = set()
         """The event loops that will start waiting tasks after their current round."""
-        self._paused_at: dict[str, float] = {}
+        self._revocations = Revocations()
         self._is_closed = False
         self._run: Callable[..., None] = _run
 
@@ -105,7 +115,7 @@ class Starts:
         self._run = on_node(_run)  # whichever thread starts them, the log names this one's node
         self._leases.take_ahead(leases)
         self._timers.after(self._longest_wait, self._give_back)
-        if self._is_closed or self._paused_at:
+        if self._is_closed or any(map(self._revocations.covers, leases)):
             self._give_back()
         self._start_waiting()
 
@@ -126,10 +136,35 @@ class Starts:
 
     def paused(self, queue: str) -> None:
         """Give back the waiting tasks of a queue, also those of a claim that is on its way."""
-        now = time.monotonic()
-        recent = {name: at for name, at in self._paused_at.items() if at > now - PAUSE_SECONDS}
-        self._paused_at = recent | {queue: now}
+        self._revocations.paused(queue)
         self._give_back()
+
+    def cancelled(self, task_ids: Collection[UUID]) -> None:
+        """Drop these tasks if they wait, also if their claim is on its way.
+
+        They are released like any other. That frees the slots which the database keeps for them,
+        and loses no task if the notification was not rdq's.
+        """
+        waiting = self._leases.waiting()
+        self._revocations.cancelled(task_ids)
+        self._give_back()
+        lost = (lease.labels for lease in waiting if lease.claim.task_id in task_ids)
+        say_each(logging.WARNING, "lease lost", lost)
+
+    def listening(self, is_listening: bool) -> None:
+        """Give back what waits, because the runner has stopped or only just begun to listen."""
+        self._revocations.listening(is_listening)
+        self._give_back()
+
+    @property
+    def may_hold(self) -> bool:
+        """Whether tasks may wait here, because the runner would hear of their cancel."""
+        return self._revocations.are_heard
+
+    def confirmed(self) -> None:
+        """Drop or start waiting tasks, because a heartbeat has said which are still held."""
+        self._give_back()
+        self._start_waiting()
 
     def close(self) -> None:
         """Give back what waits. No waiting task starts after this has returned."""
@@ -160,12 +195,23 @@ class Starts:
                 self._starting.release()
             if not starting:
                 self._give_back()
+                first = leases.waiting()[:1]
+                if first and not self._is_confirmed(first[0], time.monotonic()):
+                    self._confirm(first)  # a heartbeat renews all leases
+                    return
 
     def _may_start(self, lease: Lease, now: float) -> bool:
+        return self._may_wait(lease, now) and self._is_confirmed(lease, now)
+
+    def _is_confirmed(self, lease: Lease, now: float) -> bool:
+        since = now - self._confirm_after
+        return lease.began_at > since or lease.confirmed_at > since
+
+    def _may_wait(self, lease: Lease, now: float) -> bool:
         return (
             now < lease.began_at + self._longest_wait
             and now < lease.expires_at
-            and lease.asked_at > self._paused_at.get(lease.claim.queue, 0.0)
+            and not self._revocations.covers(lease)
             and not lease.task.cancellation.is_set()
             and not self._is_closed
         )
@@ -174,7 +220,12 @@ class Starts:
         """Give back the waiting tasks that may not start any more."""
         overdue_at = time.monotonic() - self._longest_wait
         is_overdue = any(lease.began_at <= overdue_at for lease in self._leases.waiting())
-        if leases := self._leases.give_back(self._may_start, NOT_STARTED):
+
+        def may_stay(lease: Lease, now: float) -> bool:
+            # The tasks behind an overdue one go with it, or they would overtake it.
+            return not is_overdue and self._may_wait(lease, now)
+
+        if leases := self._leases.give_back(may_stay, NOT_STARTED):
             say(logging.INFO, "waiting tasks given back", count=len(leases))
             self._gave_back(is_overdue)
 

@@ -36,6 +36,7 @@ comment on function rdq.cancel(uuid, text) is
 'Cancels a task that is `PENDING` or `IN_FLIGHT`: it becomes a dead letter with the reason `CANCELLED`. A worker
 that is running it loses its claim: the next heartbeat says so, and its report is stale. Until that report, or
 until the lease ends, the handler still counts for limits and strict order. `rdq.start_run` cancels many.
+A runner that has only claimed it ahead is notified, and does not start it.
 It also takes a dead letter that recovery may still send, which then stays dead. Any other dead letter is refused.
 
 Errors: RD003, RD004, RD007, RD010.';
@@ -70,7 +71,7 @@ begin
   ) l;
   if held is not null then
     leases := rdq._take_leases(held, tokens);
-    perform rdq._keep_slots(leases);
+    perform rdq._keep_slots(leases), rdq._announce_cancels(leases);
   end if;
   perform rdq._recall(out_ids) where out_ids <> '{}';
   with taken as (

@@ -2,6 +2,7 @@
 --
 -- Such a task has an ordinary lease, and nobody knows whether it has started. If its worker dies, it has vanished like any other.
 -- So only a task may wait for which that means no more than a delay: _queue_lets_wait() and _task_may_wait() decide.
+-- It keeps its place in the queue (place.sql), and its worker is told of a cancel (_announce_cancels).
 --
 -- No task is overtaken for that. The claim stops at the first task that may not wait, and takes nothing while rdq.claim has other
 -- work: a lane to serve, a lease to take back, or a worker to slow. The worker then runs out of tasks, and calls rdq.claim.
@@ -126,10 +127,12 @@ begin
     where (f.task_id in (select d.task_id from deleted d)) is true
   ),
   written as (
-    insert into rdq.lease (task_id, claim_token, queue, life, runner, code_version, claimed_at, expires_at, attempt_no, has_key)
+    insert into rdq.lease (
+      task_id, claim_token, queue, life, runner, code_version, claimed_at, expires_at, attempt_no, has_key, seq
+    )
     select
       t.task_id, t.claim_token, t.queue, 0, claim_ahead.runner, claim_ahead.code_version, t.claimed_at, t.claimed_at + t.lease,
-      t.next_no, false
+      t.next_no, false, rdq._place_as_seq(t.due_at)
     from taken t
   )
   select
@@ -148,15 +151,16 @@ It returns only tasks that a crash of the worker would merely delay. Such a task
 
 - has no lane, deadline or dedupe key, and was never redriven, resent by recovery or released
 - has at least three attempts left, and its last one did not end with an expired lease
-- is in a queue without `max_running`, whose `vanish_limit` is at least 3, and whose `ambiguous_attempts` and
-  `max_releases` are at least 2
+- is in a queue with `notify` and without `max_running`, whose `vanish_limit` is at least 3, and whose
+  `ambiguous_attempts` and `max_releases` are at least 2
 
 It stops at the first due task that is different. It returns nothing while one of the queues has a lane that is ready or
 a lease that has expired, or while the worker is slowed. So if it returns less than you asked for, call `rdq.claim`
 when a slot is free.
 
-Renew the leases of waiting tasks like any other. Release a task that you cannot start within a second or so, or
-whose queue is paused: the channel `rdq_pause` announces the name of such a queue.
+Renew the leases of waiting tasks like any other. Release a task that you cannot start within a second or so, whose
+queue the channel `rdq_pause` names, or whose id `rdq_cancel` names. Call this only while you listen on both. A task
+that is released without a delay, or whose lease expires, returns to its place in the queue.
 
 Errors: RD001, RD002, RD007, RD009, 55P03.';
 
@@ -197,6 +201,8 @@ create or replace function rdq._queue_lets_wait(settings rdq.queue) returns bool
 language sql immutable
 -- A task that waits would take the place of one that runs.
 return settings.max_running is null
+  -- The worker would not hear of a pause or a cancel.
+  and settings.notify
   -- One expired lease makes no task a suspect (suspect.sql).
   and settings.vanish_limit >= 3
   -- Here, no attempt may be in doubt that need not be.
@@ -219,3 +225,20 @@ return not has_deadline
   and attempts_left >= 3
   -- It is given back at most once, and never vanishes twice in a row without having started.
   and releases = 0 and vanished = 0;
+
+-- Tells the workers which of these cancelled leases were claimed ahead, so that the tasks do not start. Any role can
+-- listen, so it sends no claim token. A queue whose notify is off stays silent, or the cancel could not be prepared.
+create or replace function rdq._announce_cancels(leases rdq.lease[]) returns void
+language plpgsql
+-- Runs with the settings of _cancel_many().
+as $$
+declare
+  -- A payload must be shorter than 8,000 bytes, and an id takes 40.
+  ids_per_notice constant integer := 150;
+begin
+  perform rdq._notify('rdq_cancel', jsonb_build_object('queue', l.queue, 'task_ids', jsonb_agg(l.task_id))::text)
+  from unnest(leases) with ordinality l
+  where rdq._kept_place(l.lane_id, l.seq) is not null and (select q.notify from rdq.queue q where q.queue = l.queue)
+  group by l.queue, l.ordinality / ids_per_notice;
+end
+$$;

@@ -13,28 +13,41 @@ as $$
 declare
   moment constant timestamptz := clock_timestamp();
   patterns constant text[] := case when not rdq._is_owner() then rdq._queue_patterns('worker') end;
+  -- No task that was claimed ahead waits for so long in a healthy worker.
+  long_run constant interval := '5 seconds';
   renewed bigint;
+  lagging uuid[];
+  their_queues text[];
 begin
   perform rdq._check_claims(task_ids, claim_tokens);
   perform rdq._check_lease(lease);
   -- Skips locked leases, because somebody is ending them, and waiting would hold up the others. Reads lease_pkey in the
   -- order of the ids, as _take_leases() does.
-  update rdq.lease l
-  set expires_at = greatest(l.expires_at, moment + coalesce(
-    heartbeat.lease, (select q.lease from rdq.queue q where q.queue = l.queue)
-  ))
-  where l.ctid = any (array(
-    select l.ctid
-    from rdq.lease l
-    where l.task_id = any (task_ids)
-      and ((l.task_id, l.claim_token) in (
-        select g.task_id, g.claim_token from unnest(task_ids, claim_tokens) as g (task_id, claim_token)
-      )) is true
-      -- A worker that has lost its right to this queue may still report, but can no longer renew its leases.
-      and rdq._permitted(l.queue, patterns)
-    for no key update skip locked
-  ));
-  get diagnostics renewed = row_count;
+  with renewal as (
+    update rdq.lease l
+    set expires_at = greatest(l.expires_at, moment + coalesce(
+      heartbeat.lease, (select q.lease from rdq.queue q where q.queue = l.queue)
+    ))
+    where l.ctid = any (array(
+      select l.ctid
+      from rdq.lease l
+      where l.task_id = any (task_ids)
+        and ((l.task_id, l.claim_token) in (
+          select g.task_id, g.claim_token from unnest(task_ids, claim_tokens) as g (task_id, claim_token)
+        )) is true
+        -- A worker that has lost its right to this queue may still report, but can no longer renew its leases.
+        and rdq._permitted(l.queue, patterns)
+      for no key update skip locked
+    ))
+    returning
+      l.task_id, l.queue, l.claimed_at < moment - long_run and rdq._kept_place(l.lane_id, l.seq) is not null as lags
+  )
+  select count(*), array_agg(r.task_id) filter (where r.lags), array_agg(r.queue) filter (where r.lags)
+  into renewed, lagging, their_queues
+  from renewal r;
+  if lagging is not null then
+    perform rdq._advance_places(lagging, their_queues);
+  end if;
   if renewed < cardinality(task_ids) then
     perform rdq._renew_slots(claim_tokens, lease, patterns);
   end if;

@@ -5,7 +5,8 @@
 --
 --   A transaction has its number before it writes a ticket, and _not_past() makes the ticket due at most a second
 --   before that. A lease ends later still. So once all transactions that were running at some moment have ended, no
---   ticket can appear that is due more than a second before that moment.
+--   ticket can appear that is due more than a second before that moment. Only a task that was claimed ahead
+--   returns to an earlier time, which its lease keeps (place.sql). So the mark stays below those times too.
 --
 -- rdq.tick looks for the marks. A queue in which the search is quick has none. Only a clock that was set back could
 -- make a mark wrong, so a mark is valid for a minute, and every minute one search starts from the beginning.
@@ -92,7 +93,10 @@ begin
     if mark.bottom_at < moment - interval '1 minute' then
       mark.bottom_at := moment;
     end if;
-    select o.* into oldest from rdq._oldest(name, case when mark.bottom_at <> moment then mark end) o;
+    -- One statement, so that it sees a task that moves between a ticket and a lease. Without settled_at no mark rises.
+    select o.*, (select p.place from rdq._oldest_place(name, mark.expires_from) p where settled_at is not null) as place
+    into oldest
+    from rdq._oldest(name, case when mark.bottom_at <> moment then mark end) o;
     if oldest.laned_at < mark.laned_from then
       -- The mark was wrong, so claims may have taken lanes for empty.
       perform rdq._plan_sweep(name);
@@ -103,7 +107,7 @@ begin
       end if;
       continue;
     end if;
-    mark.due_from := least(oldest.due_at, coalesce(settled_at, mark.due_from));
+    mark.due_from := least(rdq._just_before(least(oldest.due_at, oldest.place)), coalesce(settled_at, mark.due_from));
     mark.expires_from := least(oldest.expires_at, coalesce(settled_at, mark.expires_from));
     mark.laned_from := least(oldest.laned_at, coalesce(settled_at, mark.laned_from));
     mark.turns_from := least(oldest.turn_at, coalesce(settled_at, mark.turns_from));

@@ -190,5 +190,7 @@ begin
   into endings, failures
   from generate_subscripts(leases, 1) n;
   return query select c.task_id, c.status from rdq._conclude(endings, failures) c;
+  -- Most tasks that were claimed ahead have not started, so they get no backoff.
+  perform rdq._return_to_places(leases, due_by => 'infinity');
 end
 $$;

@@ -143,7 +143,8 @@ ids of the tasks that the caller still held.
 
 The history shows the attempt as `RELEASED`. It does not use up the budget, unless the task was released more than
 `max_releases` times since the last redrive. The task is due again after `delay`, which is at most one day;
-beyond `max_releases`, it waits at least as long as after a failure.
+beyond `max_releases`, it waits at least as long as after a failure. Without a delay, a task from `rdq.claim_ahead`
+returns to its place in the queue.
 
 Errors: RD002, RD007, 55P03.';
 
@@ -181,6 +182,8 @@ begin
   -- With a delay, a worker says that it cannot run the task, as when it lacks the handler.
   if delay > '0' then
     perform rdq._count_failures(leases);
+  else
+    perform rdq._return_to_places(leases, due_by => clock_timestamp());
   end if;
   if cardinality(leases) < cardinality(task_ids) then
     perform rdq._note_late(array_agg(g.task_id), array_agg(g.claim_token), array_agg('RELEASED'::text)),

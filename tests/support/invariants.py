@@ -8,7 +8,8 @@ BROKEN = """
 with ticket as (
   select d.task_id, d.life, d.lane_id, d.seq, 'PENDING' as status from rdq.due d
   union all
-  select l.task_id, l.life, l.lane_id, l.seq, 'IN_FLIGHT' from rdq.lease l
+  select l.task_id, l.life, l.lane_id, case when l.lane_id is not null then l.seq end, 'IN_FLIGHT'
+  from rdq.lease l
   union all
   select x.task_id, x.life, x.lane_id, x.seq, 'DEAD' from rdq.dead x
   union all

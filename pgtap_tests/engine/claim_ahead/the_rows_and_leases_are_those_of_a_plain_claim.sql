@@ -9,7 +9,8 @@ select rdq.submit('r', 'full', 'x', headers => '{"a": "b"}', handler_version => 
 select rdq.submit('r', 'handed-over', 'x', error => '{"class": "TRANSIENT"}');
 select rdq.alter_queue('r', '{"lease": "7 minutes"}'), pg_temp.pass('2 days');
 
--- Makes a claim and undoes it. Returns its rows, leases and the remaining tickets, without what differs from call to call.
+-- Makes a claim and undoes it. Returns its rows, leases and the remaining tickets, without what differs from call to call,
+-- and without the place that a claim ahead keeps in seq.
 create function pg_temp.effect(call text) returns jsonb
 language plpgsql
 as $$
@@ -22,7 +23,7 @@ begin
       to_jsonb(a) - '{claim_token,claimed_at,lease_expires_at}'::text[] || jsonb_build_object('lasts', a.lease_expires_at - a.claimed_at)
       order by a.task_id
     ),
-    'leases', jsonb_agg(to_jsonb(l) - '{claim_token,claimed_at,expires_at}'::text[] order by a.task_id),
+    'leases', jsonb_agg(to_jsonb(l) - '{claim_token,claimed_at,expires_at,seq}'::text[] order by a.task_id),
     'tokens', count(distinct a.claim_token),
     'tickets', (select count(*) from rdq.due)
   )

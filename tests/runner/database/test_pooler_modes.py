@@ -8,6 +8,7 @@ from prometheus_client import CollectorRegistry
 from rdq_admin.cli.doctor.command import examine
 from rdq_runner import Handlers, Runner
 from rdq_runner.database.sessions import Database, Session
+from rdq_runner.tuning import Tuning
 from rdq_runner.worker.listener import Listener
 from tests.support.poolers import Pooler, StartPooler
 from tests.support.queues import Queue
@@ -52,6 +53,25 @@ def test_a_runner_sets_its_isolation_level_only_in_sessions_that_last(
         with closing(Session(database, "claims")) as session, session.functions() as rdq:
             [(level,)] = rdq._connection.execute("show transaction_isolation")
     assert level == ("read committed" if lasts else "serializable")
+
+
+@MODES
+def test_a_runner_claims_ahead_only_where_it_would_hear_of_a_cancel(
+    start_pooler: StartPooler, queue: Queue, mode: str, lasts: bool
+) -> None:
+    handlers, dsn = Handlers(), start_pooler(mode, 20).dsn
+    handlers.handler("h")(lambda task: None)
+    tuning = Tuning(quick_seconds=600, quick_window_seconds=600)
+    with Runner(
+        dsn, queues=["q"], handlers=handlers, concurrency=4, poll_interval=0.1, tuning=tuning
+    ):
+        wait_until(lambda: not lasts or queue.listener())
+        submitted = queue.db.execute(
+            "select rdq.submit('q', 'h', 'x') from generate_series(1, 200)"
+        )
+        queue.wait_for("SUCCEEDED", *(task for (task,) in submitted))
+    large = queue.db.execute("select from rdq.attempt group by started_at having count(*) > 4")
+    assert bool(large.rowcount) == lasts
 
 
 @MODES

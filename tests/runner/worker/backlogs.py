@@ -136,6 +136,18 @@ class Backlog:
     def wait_until_empty(self) -> None:
         wait_until(lambda: not self.ids("select task_id from rdq.tasks where status ~ 'PEND|IN_'"))
 
+    def take_back(self) -> None:
+        """Let the leases of a dead runner end, and the deadlines of their tasks with them."""
+        db = self.queue.db
+        # Its last statement may still be running.
+        sessions = """select from pg_stat_activity
+            where datname = current_database() and application_name ~ '^rdq-runner'"""
+        wait_until(lambda: not db.execute(sessions).rowcount)
+        db.execute(
+            "update rdq.lease set expires_at = now(), give_up_at = give_up_at - interval '1 h'"
+        )
+        db.execute("select rdq.reclaim(10000)")
+
     def stall(self, *options: str, **arguments) -> tuple[RunnerProcess, set[UUID], set[UUID]]:
         """Return a runner, the gates that have its slots, and all later tasks, which wait."""
         self.add(100)

@@ -1,6 +1,7 @@
 """The attempt that frees a slot starts the next task, and passes nothing of its own on to it."""
 
 import asyncio
+import time
 from contextvars import ContextVar
 
 from rdq_runner.database.functions import Functions
@@ -14,10 +15,11 @@ from rdq_runner.worker.starts import Starts
 TENANT = ContextVar("tenant", default=None)
 
 
-def two_tasks_for_one_slot(queue, run, give_up=None):
+def two_tasks_for_one_slot(queue, run, give_up=None, on_its_way=lambda starts, claims: None):
     """Return the leases, their `Starts`, and the task that has the slot."""
     queue.alter(lease="1 hour")
     queue.submit("h"), queue.submit("h")
+    asked_at = time.monotonic()
     claims = Functions(queue.db).claim_ahead(["q"], "runner", 2, None, None, 2.0**33, ["h"], 1000)
     leases = Leases()
     starts = Starts(
@@ -31,7 +33,8 @@ def two_tasks_for_one_slot(queue, run, give_up=None):
         gave_back=lambda _: None,
         give_up=give_up,
     )
-    first, second = leases_of(claims, asked_at=2.0**33)
+    on_its_way(starts, claims)
+    first, second = leases_of(claims, asked_at)
     first.run = second.run = run
     starts.hold([first, second])
     return leases, starts, first
@@ -64,3 +67,23 @@ def test_a_waiting_task_starts_without_the_variables_of_the_async_handler_before
 
     asyncio.run(handler())
     assert seen == [None, None]
+
+
+def test_a_cancel_that_overtakes_the_answer_of_the_claim_drops_its_task(queue):
+    started = []
+    leases, _, first = two_tasks_for_one_slot(
+        queue,
+        started.extend,
+        on_its_way=lambda starts, claims: starts.cancelled({claims[0].task_id}),
+    )
+    assert leases.finished() == [first]
+    assert len(started) == 1
+    assert first not in started
+
+
+def test_no_task_starts_whose_claim_was_on_its_way_while_the_listener_reconnected(queue):
+    started = []
+    leases, _, _ = two_tasks_for_one_slot(
+        queue, started.extend, on_its_way=lambda starts, _: starts.listening(True)
+    )
+    assert (started, leases.finished_count) == ([], 2)

@@ -2,10 +2,12 @@
 
 import json
 import signal
+import time
 
 import pytest
 
-from tests.runner.worker.backlogs import SLOTS
+from rdq_runner.tuning import DEFAULTS
+from tests.runner.worker.backlogs import PATIENT, SLOTS
 from tests.support.networks import Network
 from tests.support.waiting import wait_until
 
@@ -13,17 +15,6 @@ FRAGILE = ["max_attempts => 1", "max_attempts => 2", "give_up_at => now() + '1 h
 SHORT_LEASE = ("--lease", "3")
 # After so many quick tasks, a runner holds at least a third as many.
 FOR_HUNDREDS = 750
-
-
-def take_back(backlog):
-    """Let the leases of a dead runner end, and the deadlines of their tasks with them."""
-    db = backlog.queue.db
-    # Its last statement may still be running.
-    sessions = """select from pg_stat_activity
-        where datname = current_database() and application_name ~ '^rdq-runner'"""
-    wait_until(lambda: not db.execute(sessions).rowcount)
-    db.execute("update rdq.lease set expires_at = now(), give_up_at = give_up_at - interval '1 h'")
-    db.execute("select rdq.reclaim(10000)")
 
 
 def wait_until_expired(backlog):
@@ -34,10 +25,14 @@ def pause(backlog, runner, queue):
     """Pause a queue, and wait until the runner has heard of it."""
     wait_until(backlog.queue.listener)
     backlog.rows("select rdq.pause_queue(%s)", queue)
-    # Notifications arrive in order, and this one is logged.
-    marker = {"queue": "q", "lane": queue, "state": "OPEN", "open_until": "later"}
+    wait_until_heard(backlog, runner, queue)
+
+
+def wait_until_heard(backlog, runner, name="marker"):
+    """Notifications arrive in order, so send one that is logged, and wait for that."""
+    marker = {"queue": "q", "lane": name, "state": "OPEN", "open_until": "later"}
     backlog.rows("select pg_notify('rdq_lane', %s)", json.dumps(marker))
-    wait_until(lambda: any(event.get("lane") == queue for event in runner.events))
+    wait_until(lambda: any(event.get("lane") == name for event in runner.events))
 
 
 def first_attempts(backlog):
@@ -55,7 +50,7 @@ def test_a_kill_ends_no_task_that_was_only_waiting(backlog, first):
     backlog.wait_until_waiting(gates, len(sturdy))
 
     runner.kill()
-    take_back(backlog)
+    backlog.take_back()
     assert backlog.ended_as("LEASE_EXPIRED") == gates | sturdy
     assert not backlog.ids("select task_id from rdq.attempt where detail ? 'suspect'")
     backlog.open()
@@ -76,7 +71,7 @@ def test_the_task_that_crashes_runners_is_blamed_and_none_that_waited_behind_it(
 
     for _ in range(10):
         assert runner.ended(120) == -signal.SIGKILL
-        take_back(backlog)
+        backlog.take_back()
         if poison in backlog.having("DEAD"):
             break
         backlog.add(50)
@@ -121,7 +116,6 @@ def test_a_shutdown_gives_back_what_finds_no_slot_at_no_cost(backlog, grace):
 
 
 def test_no_task_starts_after_its_cancel_was_heard(backlog):
-    # A heartbeat hears of it, but no lease may end meanwhile.
     runner, _, waiting = backlog.stall("--lease", "12")
     cancelled = {*sorted(waiting)[::3]}
     backlog.rows("select rdq.cancel(id) from unnest(%s::uuid[]) id", [*cancelled])
@@ -133,6 +127,48 @@ def test_no_task_starts_after_its_cancel_was_heard(backlog):
     assert backlog.having("DEAD") == cancelled
     assert backlog.begun() & waiting == waiting - cancelled
     assert not backlog.ids("select task_id from rdq.stopping"), "they keep no place"
+
+
+def test_a_cancel_is_heard_without_a_heartbeat_and_drops_no_other_task(backlog):
+    runner, _, waiting = backlog.stall(tuning=PATIENT | {"confirm_after_seconds": 600})
+    for junk in ("", "q", "[1]", '{"queue": "q", "task_ids": [1, "x"]}'):
+        backlog.rows("select pg_notify('rdq_cancel', %s)", junk)
+    backlog.rows("select rdq.cancel(%s)", cancelled := min(waiting))
+    wait_until_heard(backlog, runner)
+    backlog.open()
+    backlog.wait_until_empty()
+    assert waiting - backlog.begun() == backlog.ended_as("RELEASED") == {cancelled}
+
+
+def test_no_task_starts_after_a_long_wait_if_its_cancel_was_not_announced(backlog):
+    _, _, waiting = backlog.stall()
+    backlog.queue.alter(notify=False)
+    backlog.rows("select rdq.cancel(%s)", cancelled := min(waiting))
+    with backlog.queue.db.transaction():
+        backlog.queue.db.execute("lock table rdq.lease")  # no heartbeat confirms them meanwhile
+        time.sleep(4 * DEFAULTS.confirm_after_seconds)
+        backlog.open()
+    backlog.wait_until_empty()
+    assert waiting - backlog.begun() == backlog.ended_as("RELEASED") == {cancelled}
+
+
+def test_a_runner_that_loses_its_listener_gives_back_what_waits_and_claims_ahead_later(backlog):
+    _, gates, waiting = backlog.stall()
+    backlog.rows("select pg_terminate_backend(%s)", lost := wait_until(backlog.queue.listener))
+    wait_until(lambda: backlog.leased() == gates)
+    assert backlog.ended_as("RELEASED") == waiting
+
+    wait_until(lambda: backlog.queue.listener() not in (None, lost))
+    backlog.open()
+    backlog.wait_until_empty()
+    backlog.rows("delete from rdq.attempt returning 1")
+
+    def claims_ahead():
+        backlog.add(100)
+        backlog.wait_until_empty()
+        return backlog.largest_claim() > SLOTS
+
+    wait_until(claims_ahead)
 
 
 def test_a_pause_takes_back_what_waits_in_that_queue_only(backlog):

@@ -1,11 +1,16 @@
 """Claims ahead beside other claims and cancels: no task is given twice, and none is lost."""
 
+import json
 from collections import Counter
+from contextlib import closing
+from itertools import takewhile
 from random import Random
 
 import psycopg
+import pytest
 
 from tests.sql.races.sessions import Claim
+from tests.support.waiting import wait_until
 
 TASKS = 3000
 
@@ -135,3 +140,90 @@ def test_claims_of_both_kinds_and_cancels_give_no_task_twice_and_lose_none(first
     assert {*given, *victims} == {*tasks}
     assert {task for (task,) in first.rows("select task_id from rdq.dead")} == {*victims}
     assert first.value("select count(*) from rdq.lease") == TASKS - len(victims)
+
+
+def backlog_under_a_mark(session, count):
+    """Return tasks that have been due for an hour, in a queue whose low-water mark has risen."""
+    tasks = [session.submit() for _ in range(count)]
+    session.execute("update rdq.due set due_at = due_at - interval '1 hour'")
+    raise_mark(session)
+    return tasks
+
+
+def raise_mark(session):
+    """Let the mark rise as far as it can, as if all earlier transactions had ended."""
+
+    def has_looked():  # not while a vacuum has the table
+        with session.transaction():
+            session.execute("update rdq.low_water set running = '{}'")
+            session.execute("select rdq._raise_low_water('{q}', worth => '0')")
+            return session.rows(
+                "select from rdq.low_water where looked_at = now() and isfinite(due_from)"
+            )
+
+    wait_until(has_looked)
+
+
+@pytest.mark.parametrize("ending", ["release", "expiry"])
+def test_no_mark_passes_tasks_that_return_while_others_claim(
+    first, second, past_restart_grace, ending
+):
+    tasks = backlog_under_a_mark(first, 8)
+    waiting = claim_ahead(first, 3)
+    raise_mark(second)
+    with first.transaction():
+        if ending == "release":
+            first.release(waiting)
+        else:
+            first.execute("update rdq.lease set expires_at = clock_timestamp()")
+            first.reclaim()
+        assert {*ids(second.claim(3))} == {*tasks[3:6]}
+        raise_mark(second)
+    assert [second.claim_one().task_id for _ in range(5)] == tasks[:3] + tasks[6:]
+
+
+def test_tasks_return_without_waiting_for_a_mark_that_is_being_raised(first, second):
+    tasks = backlog_under_a_mark(first, 5)
+    waiting = claim_ahead(first, 3)
+    with second.transaction():
+        raise_mark(second)
+        first.release(waiting)
+    assert [second.claim_one().task_id for _ in tasks] == tasks
+
+
+def test_a_long_attempt_holds_no_mark_down_and_still_returns_to_the_front(first):
+    tasks = backlog_under_a_mark(first, 5)
+    slow = claim_ahead(first, 1)
+    first.claim(3)
+    first.execute("update rdq.lease set claimed_at = claimed_at - interval '1 minute'")
+    assert first.heartbeat(slow) == {tasks[0]}
+    raise_mark(first)
+    assert first.value("select due_from = rdq._just_before(due_at) from rdq.low_water, rdq.due")
+    first.release(slow)
+    assert first.claim_one().task_id == tasks[0]
+
+
+def notices_of_a_cancel(session, listener):
+    """Cancel all tasks, and return what is heard on the channels for tasks that wait."""
+    listener.execute("listen rdq_cancel; listen rdq_pause; listen the_end")
+    session.execute("select rdq.cancel_where('q')")
+    session.execute("notify the_end")
+    with closing(listener.notifies(timeout=60)) as notices:
+        return [*takewhile(lambda notice: notice.channel != "the_end", notices)]
+
+
+def test_a_cancel_names_the_tasks_that_were_claimed_ahead_however_many(first, connect):
+    first.submit_many([{}] * 520)
+    waiting = ids(claim_ahead(first, 500))
+    first.claim(10)
+    notices = notices_of_a_cancel(first, connect())
+    assert {notice.channel for notice in notices} == {"rdq_cancel"}
+    named = [task for notice in notices for task in json.loads(notice.payload)["task_ids"]]
+    assert sorted(named) == sorted(map(str, waiting))
+
+
+def test_a_cancel_is_silent_with_notify_off_so_that_it_can_be_prepared(first, connect):
+    first.submit()
+    assert claim_ahead(first, 1)
+    first.alter(notify=False)
+    assert notices_of_a_cancel(first, connect()) == []

@@ -54,7 +54,7 @@ def test_a_mark_stays_at_the_oldest_that_waits_and_that_is_held(first: Session) 
         look(first)
         return marked(
             first,
-            "due_from = (select due_at from rdq.due)"
+            "due_from = (select rdq._just_before(due_at) from rdq.due)"
             " and expires_from = (select expires_at from rdq.lease)",
         )
 
