@@ -174,6 +174,8 @@ create table rdq.lease (
 create index lease_by_expiry on rdq.lease (queue, expires_at);
 -- What runs in a lane, for its limit and its order.
 create index lease_by_lane on rdq.lease (lane_id, seq) where lane_id is not null;
+-- The oldest task that is claimed ahead, for rdq.low_water.
+create index lease_by_place on rdq.lease (queue, seq) where lane_id is null and seq is not null;
 
 -- The ticket of a DEAD task: a dead letter. It repeats the handler and the last error, so that filters need no join.
 create table rdq.dead (

@@ -7,10 +7,10 @@
 -- These are the only tickets that are written into the past. No low-water mark hides them, and that needs no lock: a
 -- search for the mark sees either the ticket or the lease of a task, and stays _just_before() both.
 
--- Returns the lease.seq of a task that is claimed ahead.
+-- Returns the lease.seq of a task that is claimed ahead; 0 for -infinity.
 create or replace function rdq._place_as_seq(due_at timestamptz) returns bigint
 language sql stable
-return (extract(epoch from due_at) * 1000000)::bigint;
+return (extract(epoch from greatest(due_at, 'epoch')) * 1000000)::bigint;
 
 -- Returns the due time that a lease keeps; null if it was not claimed ahead.
 create or replace function rdq._kept_place(lane_id uuid, seq bigint) returns timestamptz
@@ -51,14 +51,16 @@ begin
 end
 $$;
 
--- Returns one row with the earliest place that the leases of a queue keep.
-create or replace function rdq._oldest_place(queue text, expires_from timestamptz) returns table (place timestamptz)
+-- Returns the earliest place that a lease of a queue keeps, from a low-water mark on; no row if there is none.
+create or replace function rdq._oldest_place(queue text, due_from timestamptz) returns table (place timestamptz)
 language sql stable
--- Inlined. Reads lease_by_expiry from the low water on, without the messages that are back at their broker.
+-- Inlined. Reads one entry of lease_by_place.
 as $$
-  select min(rdq._kept_place(l.lane_id, l.seq))
+  select rdq._kept_place(l.lane_id, l.seq)
   from rdq.lease l
-  where l.queue = _oldest_place.queue and l.expires_at >= expires_from and l.expires_at < rdq._sent_from()
+  where l.queue = _oldest_place.queue and l.lane_id is null and l.seq >= rdq._place_as_seq(due_from)
+  order by l.seq
+  limit 1
 $$;
 
 -- Moves the places of these leases up to the present front of their queues, so that a handler that runs for hours does
