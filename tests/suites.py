@@ -103,6 +103,7 @@ HEAVY = (
     "runner/monitoring/test_recounts.py",
     "runner/monitoring/test_registry.py",
     "runner/producers/stacks/test_django.py",
+    "runner/producers/stacks/test_django_under_test.py",
     "runner/producers/stacks/test_guides.py",
     "runner/schema/test_install.py",
     "runner/schema/test_procedure.py",

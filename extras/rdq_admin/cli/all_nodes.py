@@ -9,6 +9,7 @@ import click
 import psycopg
 from click.core import ParameterSource
 
+from rdq_admin.cli.caller import is_inherited_by_test
 from rdq_admin.cli.configuration.options import F, checked_dsn, option
 from rdq_admin.cli.exits import CommandError, Exit, refusal
 from rdq_admin.cluster.nodes import Node, NodesError, listed
@@ -26,13 +27,24 @@ _COMMAND: Final = re.compile(
     r"|(?:dlq|lane|purge|queue|recovery|redrive|runs|task) (?!import)[a-z]+)\b(?! --all-nodes))"
 )
 
+
+def _check_nodes(context: click.Context, parameter: click.Parameter, dsns: list[str]) -> list[str]:
+    if is_inherited_by_test(context, parameter):
+        return []
+    return [checked_dsn(context, parameter, dsn) for dsn in dsns]
+
+
+def _check_all_nodes(context: click.Context, parameter: click.Parameter, is_on: bool) -> bool:
+    return is_on and not is_inherited_by_test(context, parameter)
+
+
 node_option = option(
     "--node",
     "RDQ_NODES",
     param="nodes",
     metavar="DSN",
     multiple=True,
-    callback=lambda context, parameter, all_: [checked_dsn(context, parameter, d) for d in all_],
+    callback=_check_nodes,
     help="A plain server to use as a node; repeatable.  [default: the workers of Citus]",
 )
 
@@ -40,7 +52,10 @@ node_option = option(
 def all_nodes_options(command: F) -> F:
     """Add ``--all-nodes`` and ``--node``, whose values are for `chosen`."""
     text = "Work on every node of a cluster."
-    return option("--all-nodes", "RDQ_ALL_NODES", is_flag=True, help=text)(node_option(command))
+    flag = option(
+        "--all-nodes", "RDQ_ALL_NODES", is_flag=True, callback=_check_all_nodes, help=text
+    )
+    return flag(node_option(command))
 
 
 def chosen(dsn: str, all_nodes: bool, servers: Sequence[str]) -> list[Node]:

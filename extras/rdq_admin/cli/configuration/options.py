@@ -14,7 +14,7 @@ from typing import Any, Final, TypeVar
 import click
 from click.core import ParameterSource
 
-from rdq_admin.cli.caller import Caller
+from rdq_admin.cli.caller import Caller, is_inherited_by_test
 from rdq_admin.cli.configuration.config_file import (
     Configuration,
     ConfigurationError,
@@ -118,7 +118,14 @@ def checked_dsn(context: click.Context, parameter: click.Parameter, dsn: str) ->
 
 
 def _check_dsn(context: click.Context, parameter: click.Parameter, dsn: str) -> str:
-    dsn = context.ensure_object(Caller).renewable(checked_dsn(context, parameter, dsn))
+    caller = context.ensure_object(Caller)
+    if caller.dsn is None and is_inherited_by_test(context, parameter):
+        raise click.ClickException(
+            "this test has no test database in PostgreSQL, and rdq leaves the real one alone. Use"
+            " a TransactionTestCase whose 'databases' include rdq's, or pytest's mark django_db,"
+            " or name a database with --dsn"
+        )
+    dsn = caller.renewable(checked_dsn(context, parameter, dsn))
     command = context.meta.get(_PASSWORD_COMMAND)
     return conninfo.with_password_from(command, dsn) if command else dsn
 

@@ -4,8 +4,11 @@ import os
 import shlex
 import sys
 from argparse import REMAINDER, ArgumentParser
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any
 
+import psycopg
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import BaseCommand, CommandError
@@ -13,6 +16,8 @@ from django.db import DEFAULT_DB_ALIAS, connections
 
 from rdq_admin.cli.caller import Caller
 from rdq_runner.cli import main
+from rdq_runner.database import conninfo
+from rdq_runner.django import under_test
 from rdq_runner.django.databases import dsn
 from rdq_runner.handlers import Handlers
 
@@ -31,34 +36,58 @@ class Command(BaseCommand):
             "--database",
             choices=tuple(connections),
             help="The database that has rdq. By default it is RDQ_DSN if set, otherwise that of"
-            " rdq's backend in TASKS, otherwise 'default'.",
+            " rdq's backend in TASKS, otherwise 'default'. In a test, it is the test database.",
         )
         parser.add_argument("args", nargs=REMAINDER, help="The command and its options.")
 
     def handle(self, *arguments: str, database: str | None, **_: Any) -> None:
-        before = os.environ.get("RDQ_DSN")
+        program = ["python", "manage.py", "rdq", *(["--database", database] if database else [])]
         try:
-            own = dsn(database or _usual_database()) if database or not before else None
+            if is_test := under_test.is_under_test():
+                own, variables = _dsn_for_test(database), under_test.variables_for_children()
+            else:
+                is_given = os.environ.get("RDQ_DSN") and not database
+                own, variables = None if is_given else dsn(database or _usual_database()), {}
             if own is not None:
-                os.environ["RDQ_DSN"] = own
-            program = [
-                "python",
-                "manage.py",
-                "rdq",
-                *(["--database", database] if database else []),
-            ]
-            caller = Caller(self._owns_process, own, shlex.join(program), _add_tasks)
-            main(arguments, prog_name="manage.py rdq", obj=caller)
+                variables["RDQ_DSN"] = own
+            caller = Caller(self._owns_process, own, shlex.join(program), _add_tasks, is_test)
+            with _environment(variables):
+                main(arguments, prog_name="manage.py rdq", obj=caller)
         except ImproperlyConfigured as error:
             raise CommandError(error) from error
         except SystemExit as ending:
             if ending.code:  # after a success, the caller of call_command goes on
                 raise
-        finally:  # the next call_command may mean another database
-            if before is None:
-                os.environ.pop("RDQ_DSN", None)
-            else:
-                os.environ["RDQ_DSN"] = before
+
+
+@contextmanager
+def _environment(variables: Mapping[str, str]) -> Iterator[None]:
+    """Set variables only for a block, because the next call_command may mean another database."""
+    before = {name: os.environ[name] for name in variables if name in os.environ}
+    os.environ.update(variables)
+    try:
+        yield
+    finally:
+        for name in variables:
+            os.environ.pop(name, None)
+        os.environ.update(before)
+
+
+def _dsn_for_test(alias: str | None) -> str | None:
+    """Return the test database that stands in for the real one, or None if there is none."""
+    from rdq_runner.testing.databases import is_temporary
+
+    given = os.environ.get("RDQ_DSN", "")
+    try:
+        name = conninfo.parameters(given).get("dbname")
+    except psycopg.ProgrammingError:
+        name = None
+    if not alias and is_temporary(name):  # that of the fixture `rdq`
+        return given
+    for each in [alias] if alias else under_test.aliases_of(name) or [_usual_database()]:
+        if under_test.has_test_database(each) and connections[each].vendor == "postgresql":
+            return dsn(each)
+    return None
 
 
 def _usual_database() -> str:

@@ -1,0 +1,122 @@
+"""``call_command("rdq", …)`` in a project's own tests, while variables name the real database."""
+
+from collections.abc import Iterator
+from typing import Final
+
+import pytest
+
+from rdq_runner.testing.databases import drop_database
+from tests.runner.producers.stacks.projects import Project
+from tests.runner.producers.stacks.test_django import configure
+from tests.support.queues import Queue
+
+HANDLERS: Final = """# handlers.py
+import django
+django.setup()
+from django.db import connections
+from rdq_runner import Handlers
+
+handlers = Handlers()
+
+@handlers.handler("mail", isolation="process")
+def mail(task):
+    used = connections[task.json()["alias"]].cursor().connection.info.dbname
+    assert used == task.json()["database"]
+"""
+
+DRAINS: Final = """# test_shop.py
+import os
+from django.core.management import call_command
+from django.db import connections
+from django.test import TransactionTestCase
+from rdq_runner import submit
+
+ALIAS = os.environ.get("ALIAS", "default")
+
+class Drains(TransactionTestCase):
+    databases = {ALIAS}
+
+    def test(self):
+        db, variables = connections[ALIAS], dict(os.environ)
+        call_command("rdq", "queue", "create", "q")
+        task = submit(db, "q", "mail", {"alias": ALIAS, "database": db.settings_dict["NAME"]})
+        call_command("rdq", "run", "--queue", "q", "--handlers", "handlers", "--until-idle")
+        cursor = db.cursor()
+        cursor.execute("select status from rdq.tasks where task_id = %s", [task])
+        assert cursor.fetchall() == [("SUCCEEDED",)]
+        assert all(variables.get(k) == v for k, v in os.environ.items() if k.startswith("RDQ_"))
+
+class KeepsAnotherProcessBusy(TransactionTestCase):
+    databases = {ALIAS}
+
+    def test(self):
+        pass
+"""
+
+WITHOUT_DATABASE: Final = """# test_shop.py
+import os
+from django.core.management import call_command
+from django.test import SimpleTestCase
+from rdq_runner.testing import temporary_database
+
+class Plain(SimpleTestCase):
+    def test(self):
+        for alias in ([], ["--database", "default"], ["--database", "lite"]):
+            with self.assertRaises(SystemExit):
+                call_command("rdq", *alias, "queue", "create", "refused")
+        call_command("rdq", "run", "--help")
+        call_command("rdq", "queue", "create", "named", "--dsn", os.environ["RDQ_DSN"])
+        os.environ["RDQ_TEST_DSN"] = os.environ["RDQ_DSN"]
+        with temporary_database() as os.environ["RDQ_DSN"]:  # as the fixture rdq does
+            call_command("rdq", "queue", "create", "temporary")
+"""
+
+
+@pytest.fixture
+def shop(project: Project, queue: Queue, database: str) -> Iterator[Project]:
+    """A project whose real database has a task that must stay as it is."""
+    name, real = queue.db.info.dbname, queue.submit("mail")
+    configure(project)
+    project.environment["RDQ_DSN"] = f"dbname={name}"
+    project.write(HANDLERS)
+    project.write(DRAINS)
+    yield project
+    query = "select datname from pg_database where starts_with(datname, %s)"
+    for (kept,) in queue.db.execute(query, [f"kept_{name}"]).fetchall():
+        drop_database(database, kept)
+    assert (queue.status(real), queue.outcomes(real)) == ("PENDING", [])
+
+
+def queues(queue: Queue) -> set[str]:
+    return {name for (name,) in queue.db.execute("select queue from rdq.queue")}
+
+
+def test_no_variable_or_file_leads_a_test_to_the_real_database(shop: Project) -> None:
+    real = shop.environment["RDQ_DSN"]
+    shop.write(f'# rdq.toml\ndsn = "{real}"\n')
+    shop.environment |= {"RDQ_CONFIG": "rdq.toml", "RDQ_NODES": real, "RDQ_ALL_NODES": "1"}
+    shop.type("django-admin test --noinput")
+
+
+def test_parallel_tests_use_their_copy_of_the_alias_that_rdq_dsn_names(shop: Project) -> None:
+    shop.write("""# settings.py, at the end
+DATABASES = {"default": DATABASES["lite"], "jobs": DATABASES["default"]}
+DATABASES["jobs"]["TEST"] = {"NAME": "kept_" + DATABASES["jobs"]["NAME"], "DEPENDENCIES": []}
+""")
+    shop.type("ALIAS=jobs django-admin test --noinput --parallel 2 --keepdb")
+
+
+def test_a_test_without_a_test_database_must_name_a_database(shop: Project, queue: Queue) -> None:
+    shop.write(WITHOUT_DATABASE)
+    assert shop.type("django-admin test").count("this test has no test database") == 3
+    assert queues(queue) == {"q", "named"}
+
+
+def test_outside_of_tests_rdq_dsn_wins_whatever_looks_like_one(shop: Project, queue: Queue) -> None:
+    shop.write("""# settings.py, at the end
+import django.core.mail, django.test
+django.core.mail.outbox = []
+DATABASES["default"] |= {"NAME": "test_absent", "TEST": {"NAME": "test_absent"}}
+""")
+    shop.type("django-admin rdq queue create real")
+    assert queues(queue) == {"q", "real"}
