@@ -1042,6 +1042,8 @@ create table rdq.source (
   -- The intake's warnings about the broker, for dry runs.
   findings text[] collate "C",
   problem text collate "C",
+  -- The consumer groups for which its trips wait, whichever group has failed. Only warnings use it.
+  awaited_groups text[] collate "C",
   primary key (queue)
 ) with (fillfactor = 50);
 

@@ -672,6 +672,12 @@ select * from rdq.left_out('billing');
 -- rdq.source_problem
 select rdq.source_problem('billing', 'the schema registry has not answered within 10 seconds');
 
+-- rdq.source_groups
+select rdq.source_groups('billing', array['billing']);
+
+-- rdq.group_warnings
+select rdq.group_warnings('billing', array['shipping']);
+
 -- rdq.source_findings
 select rdq.source_findings('billing', array['the groups billing, mailer all get what is returned to orders']);
 

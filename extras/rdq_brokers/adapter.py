@@ -153,6 +153,14 @@ class FansOut(Protocol):
 
 
 @runtime_checkable
+class AwaitsGroups(Protocol):
+    """An adapter whose trips may wait for other consumer groups than the one that failed."""
+
+    def awaited_groups(self) -> list[str]:
+        """Name them as of the last `check`; none if each trip waits for its letter's group."""
+
+
+@runtime_checkable
 class Expires(Protocol):
     """An adapter whose messages may say until when their sender wants them to run."""
 

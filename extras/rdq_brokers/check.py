@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 from uuid import UUID
 
@@ -11,7 +11,16 @@ import orjson
 import psycopg
 
 from rdq_brokers import credentials, decoding, originals, parcels, store
-from rdq_brokers.adapter import BATCH_LETTERS, Adapter, Finding, RegistryDown, Source, Unsafe
+from rdq_brokers.adapter import (
+    BATCH_LETTERS,
+    Adapter,
+    AwaitsGroups,
+    Finding,
+    RegistryDown,
+    Source,
+    Unsafe,
+)
+from rdq_brokers.letters import Letter
 from rdq_brokers.parcels import Parcel
 from rdq_brokers.sources import adapter_of
 from rdq_runner.database import conninfo
@@ -31,43 +40,69 @@ _ADVICE_FOR_KAFKA: Final = _ADVICE | {
 }
 
 
+@dataclass
+class _AtBroker:
+    """What a look at the broker has shown."""
+
+    findings: list[Finding]
+    parcel: Parcel | None = None
+    awaited_groups: list[str] = field(default_factory=list)
+    # The group that each of the next letters names.
+    next_groups: list[str] = field(default_factory=list)
+
+
 def findings(dsn: conninfo.Dsn, source: Source) -> list[Finding]:
     """Return what is wrong or unsafe, and what recovery would leave out, without credentials."""
     of_registry = _of_registry(source)
     of_database, recovers = _of_database(dsn, source)
     # A look at NATS would create the intake's consumer.
     tries_letters = (bool(source.registry) or recovers) and source.broker != "nats"
-    of_broker, parcel = _of_broker(source, tries_letters=tries_letters and not of_registry)
-    found = [*of_broker, *_undecoded(parcel), *of_registry, *of_database]
+    seen = _of_broker(source, tries_letters=tries_letters and not of_registry)
+    parcel = seen.parcel
+    found = [*seen.findings, *_undecoded(parcel), *of_registry, *of_database]
+    if seen.awaited_groups and not any(finding.is_fatal for finding in found):
+        found += _of_groups(dsn, source, seen)
     if recovers and parcel and parcel.payloads:
         found += _of_next_letters(dsn, source, parcel)
     return [replace(each, text=credentials.without(source, each.text)) for each in found]
 
 
-def _of_broker(source: Source, *, tries_letters: bool) -> tuple[list[Finding], Parcel | None]:
+def _of_broker(source: Source, *, tries_letters: bool) -> _AtBroker:
     try:
         with closing(adapter_of(source.broker)(source)) as adapter:
-            found = adapter.check()
-            if not tries_letters or any(finding.is_fatal for finding in found):
-                return found, None
+            seen = _AtBroker(adapter.check())
+            if isinstance(adapter, AwaitsGroups):
+                seen.awaited_groups = adapter.awaited_groups()
+            if any(f.is_fatal for f in seen.findings) or not (tries_letters or seen.awaited_groups):
+                return seen
             try:
-                return found, _next_letters(source, adapter)
+                letters = adapter.peek(BATCH_LETTERS)
             except Unsafe:
                 text = "a look at the next letters could lose them, so they were not checked"
-                return [*found, Finding(text, is_note=True)], None
+                seen.findings.append(Finding(text, is_note=True))
+                return seen
+            if seen.awaited_groups:
+                seen.next_groups = _groups_of(source, letters)
+            if tries_letters:
+                seen.parcel = _packed(source, adapter, letters)
+            return seen
     except RegistryDown as error:
-        return [Finding(str(error), is_fatal=True)], None
+        return _AtBroker([Finding(str(error), is_fatal=True)])
     except Exception as error:
         where = " at ".join(filter(None, [source.broker, credentials.address(source)]))
         text = f"{where}: {type(error).__name__}: {credentials.described(source, error)}"
-        return [Finding(text, is_fatal=True)], None
+        return _AtBroker([Finding(text, is_fatal=True)])
 
 
-def _next_letters(source: Source, adapter: Adapter) -> Parcel:
+def _groups_of(source: Source, letters: list[Letter]) -> list[str]:
+    described = orjson.loads(parcels.packed(source, letters, None, None).letters)
+    return [group for each in described if (group := each["summary"].get("group"))]
+
+
+def _packed(source: Source, adapter: Adapter, letters: list[Letter]) -> Parcel:
     with ExitStack() as stack:
         if records := decoding.records_of(source):
             stack.enter_context(closing(records.registry))
-        letters = adapter.peek(BATCH_LETTERS)
         return parcels.packed(source, letters, records, originals.reader_of(adapter))
 
 
@@ -116,6 +151,24 @@ def _of_next_letters(dsn: conninfo.Dsn, source: Source, parcel: Parcel) -> list[
         with _trial(dsn, source) as rdq:
             rows = rdq.connection.execute(query, [source.name, *parcel])
             return _left_out(rdq, source, [task_id for (task_id,) in rows]) or []
+    except (psycopg.Error, SchemaError) as error:
+        return [Finding(f"PostgreSQL: {store.reason(error)}", is_fatal=True)]
+
+
+def _of_groups(dsn: conninfo.Dsn, source: Source, seen: _AtBroker) -> list[Finding]:
+    """Name the groups that no trip waits for. These are notes, as a retry group looks the same."""
+    query = "select unnest(rdq.group_warnings(%s, %s::text[]))"
+    try:
+        with _trial(dsn, source) as rdq:
+            store.announce_groups(rdq, source, seen.awaited_groups)
+            rows = rdq.connection.execute(query, [source.name, seen.next_groups])
+            return [Finding(text, is_note=True) for (text,) in rows]
+    except psycopg.errors.InsufficientPrivilege:  # a role with direct grants
+        text = (
+            "letters of other consumer groups go unnoticed until this role may execute"
+            " rdq.source_groups and rdq.group_warnings"
+        )
+        return [Finding(text, is_note=True)]
     except (psycopg.Error, SchemaError) as error:
         return [Finding(f"PostgreSQL: {store.reason(error)}", is_fatal=True)]
 

@@ -19,6 +19,7 @@ from uuid import UUID
 from rdq_brokers import copies, credentials, decoding, originals, parcels, review
 from rdq_brokers.adapter import (
     Adapter,
+    AwaitsGroups,
     DoesNotFit,
     Expires,
     FansOut,
@@ -159,6 +160,8 @@ class SourceLoop:
             say(logging.WARNING, "source is unsafe", queue=self.source.name, reason=text)
         self._warned = texts
         self._result(self._store.warns(sorted(texts)))
+        if isinstance(self._adapter, AwaitsGroups):
+            self._result(self._store.awaits(self._adapter.awaited_groups()))
 
     def _review(self) -> None:
         """Describe a page of the letters that recovery leaves out, as they are now."""

@@ -87,6 +87,11 @@ def begin(rdq: Functions, source: Source) -> None:
         announce(rdq, source)
 
 
+def announce_groups(rdq: Functions, source: Source, groups: list[str]) -> None:
+    """Tell the database for which groups the source's trips wait."""
+    rdq.connection.execute("select rdq.source_groups(%s, %s::text[])", [source.name, groups])
+
+
 def unapplied(rdq: Functions, source: Source) -> str | None:
     """Say so if the file sets `recover` and the queue lacks it. Only a viewer can see that."""
     query = "select from rdq.queue_settings where queue = %s and settings ->> 'recover' is null"
@@ -147,6 +152,16 @@ class Store:
         """Say what is unsafe at the broker, so that a dry run shows it."""
         query, arguments = "select rdq.source_findings(%s, %s)", [self._source.name, findings]
         return self._start(lambda rdq: rdq.connection.execute(query, arguments))
+
+    def awaits(self, groups: list[str]) -> Future[None]:
+        """Say for which groups the trips wait, so that a dry run names the others."""
+
+        def call(rdq: Functions) -> None:
+            # A role with direct grants may lack it, as `intake --check` says.
+            with suppress(psycopg.errors.InsufficientPrivilege):
+                announce_groups(rdq, self._source, groups)
+
+        return self._start(call)
 
     def waits(self, problem: str | None) -> Future[object]:
         """Say why the source is not read, or that it is."""

@@ -3,7 +3,7 @@ begin;
 \ir ../helpers/time.psql
 \ir ../helpers/roles.psql
 \ir ../helpers/brokers.psql
-select plan(23);
+select plan(25);
 
 select pg_temp.create_role('worker', '{other}'), pg_temp.create_role('operator'), pg_temp.create_role('viewer', '{other}');
 select pg_temp.out('a', confirm => false);
@@ -19,7 +19,8 @@ select is(pg_temp.as_role('rdq_test_viewer', 'select count(*) from rdq.sources')
 select is(pg_temp.as_role('rdq_test_worker', 'select rdq.' || c.call), 'RD007', 'nor may that worker call ' || c.call)
 from unnest(array[
   $$hold_back('billing')$$, $$unread('billing', 'x')$$, $$sighted('billing', '{}', '{}', '{}', '{}')$$, $$settle_read('billing', 'x', now())$$,
-  $$source_findings('billing', '{}')$$, $$letters_to_review('billing')$$, $$review_letters('billing', '{}', '{}')$$, $$left_out('billing')$$
+  $$source_findings('billing', '{}')$$, $$letters_to_review('billing')$$, $$review_letters('billing', '{}', '{}')$$, $$left_out('billing')$$,
+  $$source_groups('billing', '{}')$$, $$group_warnings('billing')$$
 ]) c (call);
 select rdq.grant_access('rdq_test_worker', 'worker', '{billing}');
 select is(pg_temp.as_role('rdq_test_worker', 'select count(*) from rdq.sent(' || :'claim' || ', ''{x}'')'), '1', 'the worker of the source confirms');

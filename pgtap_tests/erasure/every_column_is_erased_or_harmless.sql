@@ -23,7 +23,7 @@ from regexp_split_to_table(
   '*.queue *.queues *.to_queue *.handler *.to_handler *.first_handler *.handler_version *.to_handler_version *.code_version *.runner *.actor
   audit.login cause_note.noted_by cause_note.resolved_in cause_note.old_versions recovery_cause.stopped_by *.versions
   incident_record.healed_under incident_record.worked_under incident_record.fix_version
-  runner.host runner.version runner.role token.role_name trip.destination source.broker source.listening source.findings source.problem '
+  runner.host runner.version runner.role token.role_name trip.destination source.broker source.listening source.awaited_groups source.findings source.problem '
   -- Harmless: rdq's own words, counts and hashes.
   '*.fingerprint *.state *.kind *.outcome *.error_class *.setting attempt.late_outcome attempt.extra dead.reason archived.reason death_count.reason
   access.capability audit.action incident_log.action batch.fate batch.waits_for incident_record.cause outbox.key stack.key loose_stack.key

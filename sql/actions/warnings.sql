@@ -227,7 +227,7 @@ begin
   end if;
   return array(
     with letter as materialized (
-      select s.queue, t.destination, t.guessed, t.is_copy, t.hides_group, t.record
+      select d.task_id, s.queue, t.destination, t.guessed, t.is_copy, t.hides_group, t.record
       from (select d.task_id, d.queue from rdq._letters_of(run, selection, task_ids) d where uuid_hash_extended(d.task_id, 0) % stride = 0 offset 0) d
       join rdq.source s on s.queue = coalesce(run.to_queue, d.queue)
       left join lateral (
@@ -265,6 +265,15 @@ begin
       ) d (words)
       where d.words is not null and l.destination is not null
       group by l.queue, d.words
+      union all
+      -- Letters whose stored destination is outdated count too, since they are sent to today's.
+      select s.queue, 0, unnest(rdq._group_warnings(s.queue, stride => stride, letter_groups => array(
+        select (select t.headers ->> 'group' from rdq.task t where t.id = l.task_id)
+        from letter l
+        where l.queue = s.queue
+      )))
+      from rdq.source s
+      where s.awaited_groups <> '{}' and s.queue in (select w.queue from way w)
       union all
       select s.queue, 0, unnest(s.findings) from rdq.source s where s.returns and s.queue in (select w.queue from way w)
       union all

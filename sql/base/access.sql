@@ -162,7 +162,7 @@ as $$
         upkeep, is_idle, wake_workers, unless_locked, is_edited, refused_queues, hand_back,
         policies, callbacks, callbacks_by_protocol, runner_seen, runner_gone, abandon_claim, redelivery, source_seen, take_in, origins, sent, settle,
         sent_to, source_findings, source_problem, hold_back, unread, unread_behind, sighted, settle_read,
-        withhold, letters_to_review, review_letters, left_out,
+        withhold, letters_to_review, review_letters, left_out, source_groups, group_warnings,
         work, _work_on_one, _sql_runner, _check_work, _upkeep_and_warn, _session_settings, _setting_names, _restore_settings,
         _statement_timeout, _dotted_strings, _holds_advisory_lock, _try_to_drop_as_owner}' || rdq._handler_functions()),
     ('viewer', '{viewer}',

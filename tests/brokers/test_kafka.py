@@ -770,6 +770,32 @@ def test_a_refused_letter_keeps_its_lease_during_a_slow_search_for_groups(
     wait_until(lambda: letters.db.execute(renewed).rowcount == 2)
 
 
+def test_the_check_and_a_preview_name_a_group_that_no_trip_waits_for(driver, intake, letters):
+    def checked(**settings):
+        check = intake("--check", **settings)
+        assert check.process.wait(PATIENCE) == 0
+        return check.output
+
+    retry, reader = driver.create(f"{driver.destination}-retry"), f"retries-of-{driver.group}"
+    driver.publish(retry, [Message(b"first")])
+    driver.wait_for_records(retry, 1, reader)
+    driver.consumers.pop((retry, reader)).close()
+    driver.dead_letter([Message(b"order")])
+    route = {"return_to": {driver.destination: retry}}
+    named = (
+        f"1 letter is from the group {driver.group}, but success is presumed after a read by"
+        f" {reader}."
+    )
+    assert f"note: {named}" in checked(**route)
+    assert checked(consumer_groups=[driver.group]) == "q: ok\n"
+
+    intake(**route, consumer_groups=[reader])
+    letters.wait_for_dead(1)
+    preview = """select unnest(warnings) from rdq.preview_run('redrive', '{"queue": "q"}')"""
+    assert any(named in warning for (warning,) in letters.db.execute(preview))
+    assert f"from the group {driver.group}," in checked(**route, consumer_groups=[reader])
+
+
 def test_no_group_speaks_for_kafka_streams_until_it_is_named(driver, adapter):
     topic, broker = driver.destination, adapter()
     driver.publish(driver.source, [Message(b"x", headers=[("__streams.errors.topic", b"orders")])])

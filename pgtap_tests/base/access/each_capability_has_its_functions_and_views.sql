@@ -52,7 +52,7 @@ select pg_temp.can('worker', '{version,revision,my_access,exchange,claim,heartbe
   work,upkeep,is_idle,wake_workers,unless_locked,claim_ahead,is_edited,refused_queues,hand_back,
   policies,callbacks,callbacks_by_protocol,runner_seen,runner_gone,abandon_claim,redelivery,source_seen,take_in,origins,sent,settle,
   sent_to,source_findings,source_problem,hold_back,unread,unread_behind,sighted,settle_read,
-  withhold,letters_to_review,review_letters,left_out}');
+  withhold,letters_to_review,review_letters,left_out,source_groups,group_warnings}');
 select pg_temp.can('viewer', '{version,revision,my_access,tasks,queues,queue_settings,queue_stats,recent_queue_stats,refresh_queue_stats,dead_letters,dead_letter_groups,
   dead_letter_timeline,dead_letter_trends,code_versions,cause_notes,redrive_progress,redrive_outlook,cause_name,fix_evidence,cause_kind,cause_standing,history,envelope,dlq_export,fingerprint,redrive_status,redrives,purges,audit_log,audit_verb,recoveries,runs,run_status,run_tasks,run_parameters,endpoints,runners,doctor,
   causes,failures,find_cause,redrive_slow_start,lane_tasks,retry_groups,retry_list,attempt_limit,queue_overview,queue_health,running_tasks,recovering_tasks,help,failing_runners,

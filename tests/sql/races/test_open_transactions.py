@@ -142,6 +142,8 @@ CALLS = {
         "left_out": "(%(q)s)",
         "hold_back": "(%(q)s)",
         "source_problem": "(%(q)s, null)",
+        "source_groups": "(%(q)s, '{}')",
+        "group_warnings": "(%(q)s)",
         "source_findings": "(%(q)s, '{}')",
         "complete": "(%(held)s, %(token)s)",
         "fail": "(%(held)s, %(token)s, 'E')",

@@ -158,6 +158,9 @@ class Broker:
         ]
         return [*findings, *self._groups.check()]
 
+    def awaited_groups(self) -> list[str]:
+        return self._groups.awaited_for_all()
+
     def peek(self, count: int) -> list[Letter]:
         self._firsts, progress = self._first_offsets(), self.backlog()
         self._positions = dict(progress.acknowledged)

@@ -121,6 +121,15 @@ class Groups:
         """Name who must read a record: the group that failed, even if it has no offsets yet."""
         return self._among(self.of(destination), failed.name)
 
+    def awaited_for_all(self) -> list[str]:
+        """Name the groups whose reading counts for the letters of other groups too."""
+        routes = self._source.return_to
+        if routes and self._named:
+            return [*self._named]
+        if any(origin != destination for origin, destination in routes.items()):
+            return sorted({group for groups in self._readers.values() for group in groups})
+        return []
+
     def alive(self, groups: Sequence[str]) -> set[str]:
         """Name those that may have members. Of the streams protocol, only offsets can be seen."""
         return self._cluster.alive(groups) | self._unlisted.intersection(groups)
