@@ -6,12 +6,16 @@ import subprocess
 import sys
 from contextlib import contextmanager
 from pathlib import Path
+from types import SimpleNamespace
 
+import psycopg
 import pytest
 from redis import from_url
 from rq import Queue
 
+from rdq_runner.producers import outages
 from tests.docs.test_shell import Shell
+from tests.support import absences
 from tests.support.commands import ROOT
 from tests.support.documents import blocks, paste, statements
 from tests.support.projects import environment
@@ -73,6 +77,33 @@ def test_a_job_that_is_given_up_is_one_dead_letter_and_runs_again(library, datab
         shell.type(f"{redrive} --yes\n{run} --until-idle")
     assert db.execute("select status from rdq.tasks").fetchall() == [("SUCCEEDED",)]
     assert (tmp_path / "calls").read_text().splitlines() == ["42 euro", "42 euro", "42 EUR"]
+
+
+@pytest.mark.parametrize("library", JOBS)
+def test_a_mail_with_a_pdf_of_900_kb_fits_the_guides_queue(library, database, db, tmp_path):
+    jobs = JOBS[library].replace("42", "base64.b64encode(bytes(900_000)).decode()")
+    with given_up(library, f"\nimport base64{CHARGE}{jobs}", 1, database, db, tmp_path):
+        [(payload,)] = db.execute("select payload from rdq.task")
+    assert len(json.loads(payload)["args"][0]) == 1_200_000
+
+
+def test_only_the_first_job_of_rq_waits_in_a_long_outage(server, database, db, monkeypatch):
+    def store_as_a_new_process(patience):
+        monkeypatch.setattr(outages, "_processes", {})
+        monkeypatch.setattr(outages, "PATIENCE_SECONDS", patience)
+        snippet["store"](connection, {}, {"class": "PERMANENT"})
+
+    paste(database, statements(PAGE))
+    monkeypatch.setenv("RDQ_DSN", database)
+    monkeypatch.setitem(sys.modules, "jobs", SimpleNamespace(charge=None))
+    exec(blocks(PAGE, "python", "RQ")[0], snippet := {})
+    with Redis() as redis, from_url(redis.url) as connection:
+        with absences.down(server, db):
+            for patience in (0.1, 3600):
+                with pytest.raises(psycopg.OperationalError):
+                    store_as_a_new_process(patience)
+        store_as_a_new_process(3600)
+        assert (db.execute("select from rdq.dead").rowcount, connection.keys()) == (1, [])
 
 
 OUTAGE = """
