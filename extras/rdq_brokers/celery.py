@@ -7,10 +7,10 @@ The settings `rdq_dsn` (or else RDQ_DSN) and `rdq_queue` (or else "celery") say 
 """
 
 import logging
-import os
 import re
 import sys
 import time
+from collections.abc import Callable
 from functools import partial
 from typing import Any
 
@@ -26,6 +26,11 @@ from kombu.utils.imports import symbol_by_name
 import rdq_runner
 from rdq_brokers import celery_arguments
 from rdq_brokers.celery_setup import WorkerSetup, is_in_runner
+from rdq_brokers.celery_store import StartupCheck, dsn_of, explained, queue_of
+from rdq_brokers.celery_time_limits import results_first
+from rdq_runner.producers.call_ids import new_id
+from rdq_runner.producers.outage_errors import is_read_only
+from rdq_runner.producers.submit import Submission, TaskOptions
 from rdq_runner.tasks.arguments import check_fit, signature_of
 from rdq_runner.tasks.outcomes import describe
 from rdq_runner.text import storable
@@ -34,6 +39,8 @@ from rdq_runner.text.logs import say
 __all__ = ["Task", "handlers"]
 
 PAUSE_SECONDS = 1.0
+# How long failures wait in an outage. Meanwhile a prefork worker sends its broker no heartbeats.
+PATIENCE_SECONDS = 10.0
 # What describes one delivery, or repeats the arguments.
 _NOT_KEPT = {"argsrepr", "kwargsrepr", "hostname", "properties", "x-death", celery_arguments.HEADER}
 _FOR_RECOVERY = ("type", "class", "chains", "hints")
@@ -46,16 +53,29 @@ class Request(request.Request):  # type: ignore[misc]
     """
 
     _is_offered = False
+    # Made once, so that a resumed offer has the same id.
+    _letter: Submission | None = None
+    _resume_failure: Callable[[], Any] | None = None
 
     def on_failure(self, exc_info: Any, *arguments: Any, **options: Any) -> Any:
         error = exc_info.exception
         if isinstance(error, ExceptionWithTraceback):
             error = error.exc
         if self._is_last(error):
-            self._offer(error, exc_info.traceback, getattr(exc_info, "rdq_raised", None))
+            try:
+                self._offer(error, exc_info.traceback, getattr(exc_info, "rdq_raised", None))
+            except BaseException:
+                # Under gevent, the task's time limit runs on, and interrupts the wait.
+                self._is_offered = False
+                self._resume_failure = partial(
+                    Request.on_failure, self, exc_info, *arguments, **options
+                )
+                raise
         return super().on_failure(exc_info, *arguments, **options)
 
     def on_timeout(self, soft: bool, timeout: float) -> Any:
+        if self._resume_failure:  # the task itself had ended in time
+            return self._resume_failure()
         # The gevent pool reports a time limit only here; the prefork pool also as a failure.
         if not soft:
             self._offer(exceptions.TimeLimitExceeded(timeout), "", None)
@@ -65,16 +85,19 @@ class Request(request.Request):  # type: ignore[misc]
         if self._is_offered:
             return
         self._is_offered = True
-        try:
-            self._hand_over(error, stack, raised)
-            # rdq has it now, so a dead-letter exchange must not get it too.
-            self.acknowledge()
-        except Exception as refusal:
-            fields = {"celery_id": self.id, "error_type": type(refusal).__name__}
-            say(logging.ERROR, "failure not stored", **fields, reason=_reason(refusal))
-            if isinstance(refusal, psycopg.OperationalError) and not self.acknowledged:
-                time.sleep(PAUSE_SECONDS)
-                self.reject(requeue=True)
+        with results_first():
+            try:
+                self._letter = self._letter or self._as_letter(error, stack, raised)
+                self._letter.send(dsn_of(self.app))
+                # rdq has it now, so a dead-letter exchange must not get it too.
+                self.acknowledge()
+            except Exception as refusal:
+                fields = explained(refusal, self.app)
+                say(logging.ERROR, "failure not stored", celery_id=self.id, **fields)
+                may_pass = isinstance(refusal, psycopg.OperationalError) or is_read_only(refusal)
+                if may_pass and not self.acknowledged:
+                    time.sleep(PAUSE_SECONDS)
+                    self.reject(requeue=True)
 
     def _is_last(self, error: BaseException) -> bool:
         """Whether Celery will not run the task again, and nobody has ended it on purpose."""
@@ -91,19 +114,17 @@ class Request(request.Request):  # type: ignore[misc]
             return not (error.requeue and task.acks_late)
         return not isinstance(error, exceptions.Retry | exceptions.Ignore | exceptions.Terminated)
 
-    def _hand_over(self, error: BaseException, stack: str, raised: dict[str, Any] | None) -> None:
+    def _as_letter(
+        self, error: BaseException, stack: str, raised: dict[str, Any] | None
+    ) -> Submission:
         given = celery_arguments.as_sent(self).items()
         call = {name: value for name, value in given if value is not None and name not in _NOT_KEPT}
         serializer = serialization.registry.type_to_name[self.message.content_type]
         content_type, _, payload = serialization.dumps(call, serializer)
         failure = describe(error)
         expires = self.expires and self.expires.isoformat()
-        dsn = self.app.conf.get("rdq_dsn") or os.environ["RDQ_DSN"]
-        rdq_runner.submit(
-            partial(psycopg.connect, dsn, connect_timeout=10),
-            self.app.conf.get("rdq_queue") or "celery",
-            _handler(self.type),
-            payload,
+        options = TaskOptions(
+            task_id=new_id(),
             content_type=content_type,
             headers={"celery_id": self.id, "routing_key": self.delivery_info["routing_key"] or ""},
             # The class makes it a dead letter at once: Celery has made its retries.
@@ -115,6 +136,9 @@ class Request(request.Request):  # type: ignore[misc]
                 "gave_up": raised and {**raised, "expires": expires},
             },
         )
+        letter = Submission(queue_of(self.app), _handler(self.type), payload, options)
+        letter.patience = PATIENCE_SECONDS
+        return letter
 
 
 class Task(celery.Task):  # type: ignore[misc]
@@ -205,6 +229,12 @@ def _warn_of_other_bases(instance: Any, **_: Any) -> None:
             say(logging.WARNING, "rdq will not keep this task's failures", task=name, advice=advice)
 
 
+def _add_startup_check(sender: Any, **_: Any) -> None:
+    if any(isinstance(task, Task) for task in sender.app.tasks.values()):
+        sender.app.steps["worker"].add(StartupCheck)
+
+
+signals.worker_init.connect(_add_startup_check)
 signals.task_prerun.connect(_note_arguments)
 signals.task_failure.connect(_note_raised)
 signals.celeryd_after_setup.connect(_warn_of_other_bases)
@@ -265,10 +295,3 @@ def _unknown_arguments(task: celery.Task, call: dict[str, Any], error: BaseExcep
 
 def _handler(task_name: str) -> str:
     return re.sub("[^a-z0-9._-]+", "-", task_name.lower()).lstrip("._-")[:240] or "task"
-
-
-def _reason(error: Exception) -> str | None:
-    """Only these errors are known to quote no argument of the task."""
-    if isinstance(error, psycopg.Error):
-        return error.diag.message_primary or "PostgreSQL cannot be reached"
-    return "set rdq_dsn or RDQ_DSN" if error.args == ("RDQ_DSN",) else None

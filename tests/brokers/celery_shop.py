@@ -14,12 +14,14 @@ app = Celery("shop", task_cls=os.environ.get("SHOP_BASE"), broker=os.environ["SH
 app.conf.update(
     rdq_queue="q",
     result_backend=os.environ.get("SHOP_BACKEND"),
-    task_acks_late=True,
+    task_acks_late="SHOP_ACKS_EARLY" not in os.environ,
     task_acks_on_failure_or_timeout=False,
     task_default_queue=os.environ["SHOP_QUEUE"],
     task_protocol=int(os.environ.get("SHOP_PROTOCOL", "2")),
     worker_enable_remote_control=False,
 )
+if patience := os.environ.get("SHOP_PATIENCE"):
+    rdq_brokers.celery.PATIENCE_SECONDS = float(patience)
 if dlx := os.environ.get("SHOP_DLX"):
     route = {"exchange": os.environ["SHOP_EXCHANGE"], "exchange_type": "topic"}
     arguments = {"routing_key": "order.paid", "queue_arguments": {"x-dead-letter-exchange": dlx}}
@@ -71,6 +73,13 @@ def done():
 @app.task(name="shop.hang", time_limit=0.1)
 def hang():
     time.sleep(3600)
+
+
+@app.task(name="shop.wait")
+def wait():
+    note("waits")
+    while not (FOLDER / "go").exists():
+        time.sleep(0.05)
 
 
 class PartnerError(Exception):

@@ -45,7 +45,7 @@ class Shop:
             "--app",
             SHOP,
             "worker",
-            "--concurrency=1",
+            f"--concurrency={variables.get('CONCURRENCY', '1')}",
             "--pool",
             variables.get("POOL", "prefork"),
             *quiet,

@@ -8,6 +8,7 @@ from typing import ClassVar
 
 import celery
 import dramatiq.brokers.redis
+import psycopg
 import redis
 import rq
 
@@ -37,7 +38,7 @@ URL = {way.url!r}
 """
 OF_ANY_WORKER = {
     "failed_calls_are_stored_while_requests_hold_the_whole_pool": (
-        "The call fails in a worker, which opens a connection of its own for each dead letter."
+        "The call fails in a worker, which has a connection of its own for dead letters."
     ),
 }
 OF_SNIPPETS = OF_ANY_WORKER | {
@@ -88,7 +89,8 @@ class JobQueue(Way):
                 wait_until((self.folder / "finished").exists, PATIENCE)
             finally:
                 worker.terminate()
-        payloads = self.request.getfixturevalue("db").execute("select payload from rdq.task")
+        with psycopg.connect(self.dsn) as db:
+            payloads = db.execute("select payload from rdq.task").fetchall()
         told = {json.loads(payload)["kwargs"]["order"]: STORED for (payload,) in payloads}
         told |= {int(file.name.removeprefix("done-")): DONE for file in self.folder.glob("done-*")}
         return [told.get(order["order"], "lost") for order in orders]
@@ -107,7 +109,6 @@ class Celery(JobQueue):
     declarations = """
 import celery
 app = celery.Celery(broker=URL, task_cls="rdq_brokers.celery:Task")
-app.conf.task_acks_late = True
 charge, finish = app.task(charge), app.task(finish)
 """
 
