@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
-	"fmt"
 	"log/slog"
 	"slices"
 
@@ -50,33 +49,39 @@ type Config struct {
 // Tx is the driver's type of transactions. A method that takes one works in it, and neither commits
 // nor rolls it back. The other methods commit at once. A refusal is an [*Error].
 type Client[Tx any] struct {
-	config     Config
-	alone      query
-	in         func(Tx) query
-	isPoolFull func() bool
+	config Config
+	alone  query
+	in     func(Tx) query
+	pool   storePool
 }
 
 // NewClient returns a client on pgx. The configuration may be nil.
 func NewClient(pool *pgxpool.Pool, config *Config) *Client[pgx.Tx] {
-	isFull := func() bool {
-		stat := pool.Stat()
-		return stat.AcquiredConns() >= stat.MaxConns()
-	}
-	return &Client[pgx.Tx]{*cmp.Or(config, &Config{}), viaPgx(pool), func(tx pgx.Tx) query { return viaPgx(tx) }, isFull}
+	return &Client[pgx.Tx]{*cmp.Or(config, &Config{}), viaPgx(pool), func(tx pgx.Tx) query { return viaPgx(tx) }, pgxPool{pool}}
 }
 
 // NewSQLClient returns a client on database/sql. The configuration may be nil.
 func NewSQLClient(db *sql.DB, config *Config) *Client[*sql.Tx] {
-	isFull := func() bool {
-		stats := db.Stats()
-		return stats.MaxOpenConnections > 0 && stats.InUse >= stats.MaxOpenConnections
-	}
-	return &Client[*sql.Tx]{*cmp.Or(config, &Config{}), viaSQL(db), func(tx *sql.Tx) query { return viaSQL(tx) }, isFull}
+	return &Client[*sql.Tx]{*cmp.Or(config, &Config{}), viaSQL(db), func(tx *sql.Tx) query { return viaSQL(tx) }, sqlPool{db}}
 }
 
 // Submit submits a task. The options may be nil.
 func (c *Client[Tx]) Submit(ctx context.Context, payload Payload, opts *SubmitOpts) (Submitted, error) {
-	return c.submit(ctx, c.alone, payload, opts)
+	if !(Submission{payload, opts}).hasFailed() {
+		return c.submit(ctx, c.alone, payload, opts)
+	}
+	task, err := c.config.encode(ctx, payload, opts)
+	if err != nil {
+		return Submitted{}, err
+	}
+	answers, err := c.storeAll(ctx, batch{task}, func(tasks batch, ctx context.Context, db query) ([]Submitted, error) {
+		answer, err := tasks[0].submit(ctx, db, nil)
+		return []Submitted{answer}, err
+	})
+	if err != nil {
+		return Submitted{}, err
+	}
+	return answers[0], nil
 }
 
 // SubmitTx submits a task, which exists once tx commits.
@@ -86,12 +91,23 @@ func (c *Client[Tx]) SubmitTx(ctx context.Context, tx Tx, payload Payload, opts 
 
 // SubmitMany submits tasks of one queue in one round trip, all or none, and answers in their order.
 func (c *Client[Tx]) SubmitMany(ctx context.Context, tasks []Submission) ([]Submitted, error) {
-	return c.submitMany(ctx, c.alone, tasks)
+	all, err := c.config.encodeAll(ctx, tasks)
+	if err != nil {
+		return nil, err
+	}
+	if slices.ContainsFunc(tasks, Submission.hasFailed) {
+		return c.storeAll(ctx, all, batch.submit)
+	}
+	return all.submit(ctx, c.alone)
 }
 
 // SubmitManyTx is [Client.SubmitMany] in a transaction.
 func (c *Client[Tx]) SubmitManyTx(ctx context.Context, tx Tx, tasks []Submission) ([]Submitted, error) {
-	return c.submitMany(ctx, c.in(tx), tasks)
+	all, err := c.config.encodeAll(ctx, tasks)
+	if err != nil {
+		return nil, err
+	}
+	return all.submit(ctx, c.in(tx))
 }
 
 // Envelope returns a task with its history. This needs the capability viewer, and the payload
@@ -121,22 +137,37 @@ func (t encoded) submit(ctx context.Context, db query, failure any) (Submitted, 
 	return s, nil
 }
 
-func (c *Client[Tx]) submitMany(ctx context.Context, db query, tasks []Submission) ([]Submitted, error) {
+// storeAll commits tasks of which some are failed calls, each once.
+func (c *Client[Tx]) storeAll(
+	ctx context.Context, tasks batch, submit func(batch, context.Context, query) ([]Submitted, error),
+) ([]Submitted, error) {
+	for i := range tasks {
+		tasks[i] = tasks[i].withID()
+	}
+	answers := make([]Submitted, len(tasks))
+	err := store(ctx, c.pool, false, func(ctx context.Context, db query) error {
+		next, err := submit(tasks, ctx, db)
+		if err != nil {
+			return err
+		}
+		for i := range next {
+			answers[i] = next[i].after(answers[i])
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return answers, nil
+}
+
+func (tasks batch) submit(ctx context.Context, db query) ([]Submitted, error) {
 	if len(tasks) == 0 {
 		return nil, nil
 	}
-	var queue string
 	handlers, contentTypes := make([]string, len(tasks)), make([]string, len(tasks))
 	payloads, options := make([][]byte, len(tasks)), make([]*string, len(tasks))
-	sent := repeats{}
-	for i, given := range tasks {
-		task, err := c.config.encodeAt(ctx, given.Payload, given.Opts, sent, i)
-		if err != nil {
-			return nil, fmt.Errorf("tasks[%d]: %w", i, err)
-		}
-		if queue = cmp.Or(queue, task.queue); queue != task.queue {
-			return nil, invalid("the tasks are for the queues %q and %q; make a call for each", queue, task.queue)
-		}
+	for i, task := range tasks {
 		handlers[i], contentTypes[i], payloads[i], options[i] = task.handler, task.contentType, task.payload, task.options
 	}
 	if !slices.ContainsFunc(options, func(o *string) bool { return o != nil }) {
@@ -148,7 +179,7 @@ func (c *Client[Tx]) submitMany(ctx context.Context, db query, tasks []Submissio
 		err := row.Scan(&s.ID, &s.Outcome)
 		all = append(all, s)
 		return err
-	}, submitManySQL, queue, handlers, payloads, contentTypes, options)
+	}, submitManySQL, tasks[0].queue, handlers, payloads, contentTypes, options)
 	if err != nil {
 		return nil, err
 	}

@@ -4,3 +4,8 @@ import "time"
 
 // A machine that stalls must not make a shutdown give up on its reports.
 func init() { reportGrace = time.Minute }
+
+// SpendPatience makes it seem that the database has been away for long.
+func (c *Client[Tx]) SpendPatience() {
+	c.pool.state().patience.refused(time.Now().Add(-storeLimit), time.Now())
+}

@@ -4,14 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"time"
 )
-
-// storeLimit is the time that a guard has to store a failed call. Without it, requests that each
-// hold a connection and need a second one would wait for each other for ever.
-const storeLimit = 10 * time.Second
 
 // Guard does some work now, and submits the task only if that fails or panics, with the failure as
 // its first attempt. It returns that task, or nil if the work has succeeded.
@@ -21,6 +16,9 @@ const storeLimit = 10 * time.Second
 //
 // The submit has ten seconds of its own, so work that runs into the deadline of ctx is stored. If
 // ctx was cancelled, nothing is submitted. The error of a submit wraps that of the work too.
+//
+// If the database is down or read-only, the failed calls of a pool wait for it during the first ten
+// seconds of the outage. After that, each tries once.
 //
 // The task commits at once, on a connection from the client's pool. If the caller holds a connection,
 // give the client a pool of its own, or use [Client.GuardTx].
@@ -34,7 +32,7 @@ func (c *Client[Tx]) Guard(
 	if err != nil {
 		return nil, err
 	}
-	return c.handOver(ctx, c.aloneInTime, task, catching(ctx, work))
+	return c.handOver(ctx, c.storeAlone, task, catching(ctx, work))
 }
 
 // GuardTx is [Client.Guard] in a transaction. The work runs in a savepoint, so a failure undoes its
@@ -64,21 +62,26 @@ func (c *Client[Tx]) GuardTx(
 	if err := db(tidying, nil, "release rdq_guard"); err != nil {
 		return nil, errors.Join(err, failed)
 	}
-	return c.handOver(ctx, db, task, failed)
+	return c.handOver(ctx, func(ctx context.Context, task encoded, failure described) (Submitted, error) {
+		return task.submit(ctx, db, failure.encode())
+	}, task, failed)
 }
 
-func (c *Client[Tx]) handOver(ctx context.Context, db query, task encoded, failed error) (*Submitted, error) {
+// A submitter stores a task with its failure.
+type submitter func(context.Context, encoded, described) (Submitted, error)
+
+func (c *Client[Tx]) handOver(ctx context.Context, submit submitter, task encoded, failed error) (*Submitted, error) {
 	if failed == nil || task.belongsToAttempt(ctx) {
 		return nil, failed
 	}
 	failure := describe(failed)
 	failure.UnlessRunning = true
-	submitted, err := task.submit(ctx, db, failure.encode())
+	submitted, err := submit(ctx, task, failure)
 	if err != nil {
 		return nil, errors.Join(err, failed)
 	}
 	// A dedupe key may have joined the work to the caller's own task.
-	if submitted.Outcome == "running" ||
+	if submitted.Outcome == outcomeRunning ||
 		submitted.Outcome == OutcomeJoined && mayWorkFor(ctx, func(r *runningTask) bool { return r.ID == submitted.ID }) {
 		return nil, failed
 	}
@@ -88,23 +91,25 @@ func (c *Client[Tx]) handOver(ctx context.Context, db query, task encoded, faile
 	return &submitted, nil
 }
 
-// aloneInTime is a query on the pool, with storeLimit in place of the caller's deadline.
-func (c *Client[Tx]) aloneInTime(ctx context.Context, row func(scanner) error, statement string, args ...any) error {
+// storeAlone commits a failed call on the pool, once, however often its commit goes unanswered.
+func (c *Client[Tx]) storeAlone(ctx context.Context, task encoded, failure described) (Submitted, error) {
 	if wasCancelled(ctx) {
-		return ctx.Err()
+		return Submitted{}, ctx.Err()
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeLimit)
-	defer cancel()
-	// Ask before the wait: at its end, other guards give up too, and their callers free the pool.
-	why := "the pool or the database is slow, or an open transaction has the task's id or dedupe key"
-	if c.isPoolFull() {
-		why = "the pool had no free connection; give the client a pool of its own, or use GuardTx"
-	}
-	err := c.alone(ctx, row, statement, args...)
-	if err != nil && ctx.Err() != nil {
-		return fmt.Errorf("rdq: gave up storing the failed call after %v: %s: %w", storeLimit, why, err)
-	}
-	return err
+	task = task.withID()
+	var answer Submitted
+	err := store(context.WithoutCancel(ctx), c.pool, true, func(ctx context.Context, db query) error {
+		next, err := task.submit(ctx, db, failure.encode())
+		if err != nil {
+			return err
+		}
+		// The answer comes before the commit. If the work does not run now, the caller is not its
+		// receiver, and what a repeat finds running is the task that this try has stored.
+		failure.UnlessRunning = next.Outcome == outcomeRunning
+		answer = next.after(answer)
+		return nil
+	})
+	return answer, err
 }
 
 // pastDeadline gives each statement at least storeLimit. It shortens no wait, because a statement

@@ -50,7 +50,8 @@ type SubmitOpts struct {
 	MaxAttempts int `json:"max_attempts,omitzero"`
 	// HandlerVersion is the version of the handler that the payload was made for.
 	HandlerVersion string `json:"handler_version,omitzero"`
-	// Err hands over work that has already failed: it is recorded as the first attempt.
+	// Err hands over work that has already failed: it is recorded as the first attempt. Outside a
+	// transaction, the submit then waits out a short outage as [Client.Guard] does, until its context ends.
 	Err error `json:"-"`
 }
 
@@ -59,6 +60,8 @@ type Submission struct {
 	Payload Payload
 	Opts    *SubmitOpts
 }
+
+func (s Submission) hasFailed() bool { return s.Opts != nil && s.Opts.Err != nil }
 
 // Submitted is the answer to a submit.
 type Submitted struct {
@@ -74,6 +77,9 @@ const (
 	OutcomeNew    Outcome = "new"    // it has stored the task
 	OutcomeKnown  Outcome = "known"  // nothing, because this id was submitted before
 	OutcomeJoined Outcome = "joined" // nothing, because a live task has this dedupe key
+
+	// Only a guard is told so: nothing, because the same work is running as a callback.
+	outcomeRunning Outcome = "running"
 )
 
 // encoded is a task as the database takes it.
@@ -84,8 +90,39 @@ type encoded struct {
 	options                     *string // JSON; without it, the database takes a faster path
 }
 
+// withID returns the task with an id, so that a repeat makes no second task.
+func (t encoded) withID() encoded {
+	if t.id != "" {
+		return t
+	}
+	t.id = newID()
+	rest := "}"
+	if t.options != nil {
+		rest = "," + strings.TrimPrefix(*t.options, "{")
+	}
+	options := fmt.Sprintf(`{"task_id":%q%s`, t.id, rest)
+	t.options = &options
+	return t
+}
+
 func (c *Config) encode(ctx context.Context, payload Payload, given *SubmitOpts) (encoded, error) {
 	return c.encodeAt(ctx, payload, given, repeats{}, 0)
+}
+
+// A batch is the tasks of one submit, all for one queue.
+type batch []encoded
+
+func (c *Config) encodeAll(ctx context.Context, given []Submission) (_ batch, err error) {
+	tasks, sent := make(batch, len(given)), repeats{}
+	for i, task := range given {
+		if tasks[i], err = c.encodeAt(ctx, task.Payload, task.Opts, sent, i); err != nil {
+			return nil, fmt.Errorf("tasks[%d]: %w", i, err)
+		}
+		if tasks[i].queue != tasks[0].queue {
+			return nil, invalid("the tasks are for the queues %q and %q; make a call for each", tasks[0].queue, tasks[i].queue)
+		}
+	}
+	return tasks, nil
 }
 
 // encodeGuarded also refuses names that the database would refuse only at the first failure.
@@ -96,6 +133,7 @@ func (c *Config) encodeGuarded(ctx context.Context, payload Payload, given *Subm
 		opts.Headers[handedByHeader] = r.lineage()
 	}
 	task, err := c.encode(ctx, payload, &opts)
+	c.warnOfWrongID(ctx, task)
 	return task, cmp.Or(err, checkName("queue", task.queue), checkName("kind", task.handler))
 }
 

@@ -1,10 +1,13 @@
-import { call, codeOf, isPool, type Queryable, survivePoolErrors } from "./database.js";
+import { call, codeOf, isClient, isPool, type Queryable, survivePoolErrors } from "./database.js";
 import { type Envelope, parseEnvelope } from "./envelope.js";
 import { describeFailure, once } from "./failure.js";
+import { newId, warnOfWrongId } from "./ids.js";
 import { checkName } from "./names.js";
+import { StorePatience } from "./patience.js";
 import { belongsToAttempt, isRunning, lineage } from "./running.js";
-import { storeInTime } from "./store.js";
+import { store } from "./store.js";
 import type { TaskType } from "./task.js";
+import { type OptionNames, warnOfUnknown } from "./warnings.js";
 
 /** The options of a client. */
 export interface RdqOptions {
@@ -37,7 +40,10 @@ export interface SubmitOptions {
   contentType?: string | undefined;
   /** Together they may have 16 KiB, and no name may begin with `rdq.`. */
   headers?: Readonly<Record<string, string>> | undefined;
-  /** The failure that made you submit this work. It is recorded as attempt 1, and does not use up the budget. */
+  /**
+   * The failure that made you submit this work. It is recorded as attempt 1, and does not use up the budget. On a pool,
+   * the submit then waits out a short outage, as a guard does.
+   */
   error?: unknown;
 }
 
@@ -53,6 +59,22 @@ export interface Submitted {
   /** `new` if this submit has stored it, `known` if its id was submitted before, `joined` if it has the dedupe key. */
   outcome: "new" | "known" | "joined";
 }
+
+const CLIENT_OPTIONS: OptionNames<RdqOptions> = { inject: true };
+const GUARD_OPTIONS: OptionNames<Omit<SubmitOptions, "error">> = {
+  id: true,
+  dedupeKey: true,
+  lane: true,
+  runAt: true,
+  delayMs: true,
+  giveUpAt: true,
+  maxAttempts: true,
+  handlerVersion: true,
+  contentType: true,
+  headers: true,
+};
+const SUBMIT_OPTIONS: OptionNames<SubmitOptions> = { ...GUARD_OPTIONS, error: true };
+const NEW_TASK_OPTIONS: OptionNames<NewTask<unknown>> = { payload: true, ...SUBMIT_OPTIONS };
 
 const SUBMIT = `select json_build_object('id', h.task_id, 'outcome', h.outcome)::text
 from jsonb_to_record($1::text::jsonb) as o (
@@ -96,17 +118,23 @@ const NO_TRANSACTION = "25P01";
 export class Rdq {
   readonly #db: Queryable;
   readonly #options: RdqOptions;
+  #patience: StorePatience;
 
   /** It neither connects nor closes `db`. A pool gets a listener, so that a lost connection cannot end the process. */
   constructor(db: Queryable, options: RdqOptions = {}) {
+    warnOfUnknown("Rdq", options, CLIENT_OPTIONS);
     survivePoolErrors(db);
     this.#db = db;
     this.#options = options;
+    this.#patience = StorePatience.of(db);
   }
 
   /** Returns a client with the same options whose calls join this transaction. It neither commits nor rolls back. */
   within(transaction: Queryable): Rdq {
-    return new Rdq(transaction, this.#options);
+    const client = new Rdq(transaction, this.#options);
+    // An adapter is often a new object for each call.
+    if (!isPool(transaction)) client.#patience = this.#patience;
+    return client;
   }
 
   /**
@@ -122,15 +150,23 @@ export class Rdq {
 
   /** Submits a task. In a transaction, it exists once that commits. */
   async submit<T>(type: TaskType<T>, payload: NoInfer<T>, options: SubmitOptions = {}): Promise<Submitted> {
-    return this.#submit(this.#db, type, this.#encode(type, payload, options));
+    warnOfUnknown("submit", options, SUBMIT_OPTIONS);
+    const task = this.#encode(type, payload, options);
+    const answers: unknown[] = await this.#storeAll([task], async (db) => [await this.#submit(db, type, task)]);
+    return answers[0] as Submitted;
   }
 
   /** Submits tasks in one round trip, all or none, and answers in their order. */
   async submitMany<T>(type: TaskType<T>, tasks: Iterable<NewTask<NoInfer<T>>>): Promise<Submitted[]> {
-    const all = Array.from(tasks, (task) => this.#encode(type, task.payload, task));
+    const all = Array.from(tasks, (task) => {
+      warnOfUnknown("submitMany", task, NEW_TASK_OPTIONS);
+      return this.#encode(type, task.payload, task);
+    });
     const errors = once(all.map(({ options }) => options.error));
     for (const [index, { options }] of all.entries()) options.error = errors[index];
-    return all.length ? call(this.#db, SUBMIT_MANY, type.handler, JSON.stringify(all), type.queue) : [];
+    return all.length
+      ? this.#storeAll(all, (db) => call(db, SUBMIT_MANY, type.handler, JSON.stringify(all), type.queue))
+      : [];
   }
 
   /**
@@ -143,6 +179,9 @@ export class Rdq {
    * With a pool, the task commits at once, and the guard gives up on that after ten seconds. If the caller holds a
    * connection, give rdq a pool of its own, or use `within`. If the task cannot be stored, this rejects with the reason,
    * whose property `callError` is the error of the work.
+   *
+   * If the database is down or read-only, the failed calls of a pool wait for it during the first ten seconds of the
+   * outage. After that, each tries once.
    *
    * A handler may call the same guarded code. If a running task stands for the same work, this rejects with the error of
    * the work, so that the attempt fails.
@@ -157,6 +196,8 @@ export class Rdq {
   ): Promise<Submitted | undefined> {
     checkName("queue", type.queue);
     checkName("handler", type.handler);
+    warnOfUnknown("guard", options, GUARD_OPTIONS);
+    warnOfWrongId(type, options.id);
     // First, because the work may change the payload and the options.
     const { id, lane } = options;
     const task = this.#encode(type, payload, { ...options, headers: { ...options.headers, ...lineage() } });
@@ -176,8 +217,10 @@ export class Rdq {
       if (!failure) return undefined;
       if (!belongsToAttempt(type, Buffer.from(task.payload, "base64"), { id, lane })) {
         task.options.error = { ...describeFailure(failure.error), unless_running: true };
-        const submit = (db: Queryable) => this.#submit(db, type, task);
-        submitted = await (isPool(this.#db) ? storeInTime(this.#db, failure.error, submit) : submit(this.#db));
+        const isCallersConnection = hasSavepoint || isClient(this.#db);
+        submitted = await (isCallersConnection
+          ? this.#submit(this.#db, type, task)
+          : this.#storeAlone(type, task, failure.error));
       }
     } catch (error) {
       if (failure && error !== failure.error) Reflect.set(Object(error) as object, "callError", failure.error);
@@ -192,6 +235,30 @@ export class Rdq {
   async envelope(id: string): Promise<Envelope> {
     const [json] = await call(this.#db, "select rdq.envelope($1::text::uuid)::text", id);
     return parseEnvelope(json);
+  }
+
+  /** Commits a failed call, once, however often its commit goes unanswered. */
+  async #storeAlone(type: { queue: string; handler: string }, task: Encoded, callError: unknown): Promise<Submitted> {
+    task.options.task_id ??= newId();
+    let answer: Submitted | undefined;
+    const submit = async (db: Queryable) => {
+      const next = await this.#submit(db, type, task);
+      // On a pool, the answer comes before the commit. If the work does not run now, the caller is not its receiver,
+      // and what a repeat finds running is the task that this try has stored.
+      task.options.error = { ...(task.options.error as object), unless_running: !next.id };
+      return (answer = after(next, answer));
+    };
+    return store(this.#db, { patience: this.#patience, isLimited: true, callError, submit });
+  }
+
+  /** Submits tasks, each once. Only failed calls wait, and only on a pool: an adapter may be in a transaction. */
+  async #storeAll(tasks: Encoded[], send: (db: Queryable) => Promise<Submitted[]>): Promise<Submitted[]> {
+    if (!isPool(this.#db) || !tasks.some(({ options }) => options.error)) return send(this.#db);
+    for (const { options } of tasks) options.task_id ??= newId();
+    let answers: Submitted[] = [];
+    const submit = async (db: Queryable) =>
+      (answers = (await send(db)).map((next, index) => after(next, answers[index])));
+    return store(this.#db, { patience: this.#patience, isLimited: false, submit });
   }
 
   async #submit(
@@ -240,6 +307,11 @@ export class Rdq {
       },
     };
   }
+}
+
+/** Returns the answer for the caller, given that of an earlier try, which may have committed. */
+function after(next: Submitted, earlier: Submitted | undefined): Submitted {
+  return next.outcome === "known" && earlier?.outcome === "new" ? earlier : next;
 }
 
 /** A task as the statements take it, with the payload in base64. */

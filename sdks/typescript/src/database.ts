@@ -18,7 +18,7 @@ export const UNPARSED: pg.CustomTypesConfig = { getTypeParser: () => String };
 /** Runs a statement whose only column is JSON as text, and returns the value of each row. */
 export async function call<Row>(db: Queryable, text: string, ...values: string[]): Promise<Row[]> {
   try {
-    const isPg = isPool(db) || "getTypeParser" in db;
+    const isPg = isPool(db) || isClient(db);
     const result = await (isPg ? (db as pg.Pool).query({ text, values, types: UNPARSED }) : db.query(text, values));
     const rows: unknown[] = Array.isArray(result) ? result : result.rows;
     return rows.map((row) => {
@@ -54,6 +54,11 @@ export function codeOf(error: unknown): string {
 /** The application may have another copy of pg, so `instanceof` cannot tell. */
 export function isPool(db: Queryable): db is pg.Pool {
   return "idleCount" in db;
+}
+
+/** Tells whether this is a single connection of pg. */
+export function isClient(db: Queryable): boolean {
+  return "getTypeParser" in db;
 }
 
 /** A pool emits the error of an idle connection that it has dropped. Without a listener, that ends the process. */

@@ -1,3 +1,5 @@
+import { type OptionNames, warnOfUnknown } from "./warnings.js";
+
 /** Says whether another attempt may succeed. After an `AMBIGUOUS` failure, the work may have been done. */
 export type ErrorClass = "TRANSIENT" | "PERMANENT" | "AMBIGUOUS";
 
@@ -10,6 +12,8 @@ export interface TaskErrorOptions extends ErrorOptions {
   /** Groups dead letters by this name of their cause, in place of message and stack. */
   groupAs?: string | undefined;
 }
+
+const ERROR_OPTIONS: OptionNames<TaskErrorOptions> = { cause: true, retryAfterMs: true, holdLane: true, groupAs: true };
 
 /**
  * A failure whose class the handler knows. For any other error, the queue's `error_rules` decide.
@@ -32,6 +36,9 @@ export abstract class TaskError extends Error {
 
   constructor(message: string, options: TaskErrorOptions = {}) {
     super(message, options);
+    // A subclass of the application may have more options.
+    const isOurs = [TransientError, PermanentError, AmbiguousError].some((kind) => kind === this.constructor);
+    if (isOurs) warnOfUnknown(this.name, options, ERROR_OPTIONS);
     this.retryAfterMs = options.retryAfterMs;
     this.holdLane = options.holdLane ?? false;
     this.groupAs = options.groupAs;

@@ -1,6 +1,7 @@
 import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
 import type pg from "pg";
+import type { OptionNames } from "../warnings.js";
 
 /** Takes a worker's messages, which quote no payload, and errors only with `logErrors`. `console` and pino fit. */
 export type Logger = Record<"debug" | "info" | "warn" | "error", (message: string) => void>;
@@ -34,6 +35,19 @@ export interface WorkerOptions {
   /** Gets the metrics of each attempt once it is recorded, under the names that the Python runner has. */
   metrics?: Metrics | undefined;
 }
+
+export const WORKER_OPTIONS: OptionNames<WorkerOptions> = {
+  connection: true,
+  concurrency: true,
+  timeoutMs: true,
+  pollIntervalMs: true,
+  graceMs: true,
+  name: true,
+  codeVersion: true,
+  logger: true,
+  logErrors: true,
+  metrics: true,
+};
 
 export interface Settings {
   connection: pg.ClientConfig;

@@ -3,12 +3,14 @@ import { survivePoolErrors } from "../database.js";
 import { PermanentError } from "../errors.js";
 import { checkName } from "../names.js";
 import type { Handler, Middleware, Task, TaskType, TransactionalHandler } from "../task.js";
+import { warnOfUnknown } from "../warnings.js";
 import type { Body } from "./attempt.js";
 import { Exchanger } from "./exchanger.js";
-import { type Settings, settingsOf, type WorkerOptions } from "./settings.js";
+import { type Settings, settingsOf, WORKER_OPTIONS, type WorkerOptions } from "./settings.js";
 import { inTransaction } from "./transaction.js";
 
 const STOP_SIGNALS = ["SIGINT", "SIGTERM"] as const;
+const RUN_OPTIONS = { signal: true };
 
 /**
  * Claims the tasks of its handlers' queues, runs them, and reports the results. While it runs, it has three connections
@@ -28,6 +30,7 @@ export class Worker {
   /** @throws RangeError if an option is out of its range */
   constructor(options: WorkerOptions = {}) {
     this.#settings = settingsOf(options);
+    this.#warnOfUnknown("Worker", options, WORKER_OPTIONS);
   }
 
   /** Registers the handler of a type, and serves its queue. A payload that cannot be decoded is a dead letter. */
@@ -61,8 +64,9 @@ export class Worker {
    * missing. If the database cannot be reached, it keeps trying. A queue that is dropped or forbidden later is logged,
    * and left out until it is back.
    */
-  async run({ signal }: { signal?: AbortSignal | undefined } = {}): Promise<void> {
-    if (signal) return this.#work(false, signal);
+  async run(options: { signal?: AbortSignal | undefined } = {}): Promise<void> {
+    this.#warnOfUnknown("run", options, RUN_OPTIONS);
+    if (options.signal) return this.#work(false, options.signal);
     const controller = new AbortController();
     const stop = () => {
       for (const name of STOP_SIGNALS) process.off(name, stop);
@@ -77,8 +81,9 @@ export class Worker {
    * redrive through, and does not wait for later retries. It rejects as `run` does, and if the database cannot be reached
    * at the start.
    */
-  async runUntilIdle({ signal }: { signal?: AbortSignal | undefined } = {}): Promise<void> {
-    return this.#work(true, signal);
+  async runUntilIdle(options: { signal?: AbortSignal | undefined } = {}): Promise<void> {
+    this.#warnOfUnknown("runUntilIdle", options, RUN_OPTIONS);
+    return this.#work(true, options.signal);
   }
 
   async #work(untilIdle: boolean, signal: AbortSignal | undefined): Promise<void> {
@@ -107,6 +112,10 @@ export class Worker {
     if (bodies.has(name)) throw new Error(`the queue ${queue} has a handler ${name} already`);
     this.#bodies.set(queue, bodies.set(name, body));
     return this;
+  }
+
+  #warnOfUnknown(where: string, options: object, known: object): void {
+    warnOfUnknown(where, options, known, (text) => this.#settings.log("warn", text));
   }
 
   #requireIdle(): void {

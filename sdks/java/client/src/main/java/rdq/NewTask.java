@@ -71,7 +71,10 @@ public final class NewTask {
     return set("content_type", contentType);
   }
 
-  /** Records the failure that made you submit this work as attempt 1, which does not use up the budget. */
+  /**
+   * Records the failure that made you submit this work as attempt 1, which does not use up the budget. Outside a
+   * transaction, the submit then waits out a short outage, as a guard does.
+   */
   public NewTask error(Throwable error) {
     return set("error", Failure.of(error));
   }
@@ -87,6 +90,10 @@ public final class NewTask {
     var copy = new HashMap<>(options);
     copy.put(option, Objects.requireNonNull(value, option));
     return new NewTask(type, payload, headers, copy);
+  }
+
+  boolean hasFailed() {
+    return options.containsKey("error");
   }
 
   Encoded encode(JsonCodec codec, Consumer<Map<String, String>> tracing, Repeats batch) {
@@ -105,5 +112,22 @@ public final class NewTask {
   }
 
   /** A task as the database takes it. The options are JSON. All but the type and the payload may be null. */
-  record Encoded(TaskType<?> type, byte[] payload, String contentType, String options, UUID id, String lane) {}
+  record Encoded(TaskType<?> type, byte[] payload, String contentType, String options, UUID id, String lane) {
+    /** Returns a UUID of version 7: 48 bits of time, the version, and chance (RFC 9562, section 5.7). */
+    private static UUID newId() {
+      UUID random = UUID.randomUUID();
+      long high = System.currentTimeMillis() << 16 | 0x7000 | random.getMostSignificantBits() & 0xFFF;
+      return new UUID(high, random.getLeastSignificantBits());
+    }
+
+    /** Returns the task with an id, so that a repeat makes no second task. */
+    Encoded withId() {
+      if (id != null) {
+        return this;
+      }
+      UUID made = newId();
+      String rest = options == null ? "}" : "," + options.substring(1);
+      return new Encoded(type, payload, contentType, "{\"task_id\":" + Json.write(made) + rest, made, lane);
+    }
+  }
 }

@@ -127,6 +127,10 @@ public final class Rdq {
 
   /** Submits a task in the {@linkplain #joining current transaction}, or commits it at once if there is none. */
   public Submitted submit(NewTask task) {
+    if (task.hasFailed() && transaction.get().isEmpty()) {
+      var submit = submitting(encode(task).withId(), null, Sql.NO_TIMEOUT);
+      return new Store(dataSource, false, (connection, seconds) -> List.of(submit.apply(connection))).run().get(0);
+    }
     return joined(submitting(encode(task), null, Sql.NO_TIMEOUT));
   }
 
@@ -136,19 +140,26 @@ public final class Rdq {
    * @throws IllegalArgumentException if they are not all for one queue
    */
   public List<Submitted> submitAll(Connection connection, List<NewTask> tasks) {
-    return tasks.isEmpty() ? List.of() : on(connection, submitting(tasks));
+    return tasks.isEmpty() ? List.of() : on(connection, submitting(encodeAll(tasks)));
   }
 
   /** Submits tasks of one queue, all or none, in the transaction that {@link #submit(NewTask)} would use. */
   public List<Submitted> submitAll(List<NewTask> tasks) {
-    return tasks.isEmpty() ? List.of() : joined(submitting(tasks));
+    if (tasks.stream().anyMatch(NewTask::hasFailed) && transaction.get().isEmpty()) {
+      var submit = submitting(encodeAll(tasks).stream().map(Encoded::withId).toList());
+      return new Store(dataSource, false, (connection, seconds) -> submit.apply(connection)).run();
+    }
+    return tasks.isEmpty() ? List.of() : joined(submitting(encodeAll(tasks)));
   }
 
   /**
    * Submits work that has failed, with the error as its first attempt. It commits at once on a connection of its own,
    * because the error may doom the current transaction. So if callers hold connections, give this client a pool of its own.
    *
-   * @throws RdqException if the task is refused, or not stored within ten seconds; the error is its suppressed exception
+   * <p>If the database is down or read-only, the failed calls of a pool wait for it during the first ten seconds of the
+   * outage. After that, each tries once.
+   *
+   * @throws RdqException if the task is refused, or not stored in time; the error is its suppressed exception
    */
   public Submitted handOver(NewTask task, Throwable error) {
     return afterFailure(error, () -> storeAlone(encode(task), Failure.of(error)));
@@ -192,8 +203,8 @@ public final class Rdq {
       failure.ifPresentOrElse(error -> afterFailure(error, leave), leave::get);
     }
     // A timeout would abort the caller's transaction.
-    return failure.map(error ->
-        handOverOrThrow(encoded, error, described -> on(connection, handingOver(encoded, described, Sql.NO_TIMEOUT))));
+    return failure.map(error -> handOverOrThrow(encoded, error, described ->
+        logged(on(connection, submitting(encoded, Json.write(described), Sql.NO_TIMEOUT)), encoded, described)));
   }
 
   /** Returns a task with its history. This needs the capability {@code viewer}, and the payload {@code inspector}. */
@@ -204,6 +215,11 @@ public final class Rdq {
 
   private Encoded encode(NewTask task) {
     return task.encode(codec, tracing, new Repeats());
+  }
+
+  private List<Encoded> encodeAll(List<NewTask> tasks) {
+    var batch = new Repeats();
+    return tasks.stream().map(task -> task.encode(codec, tracing, batch)).toList();
   }
 
   private Encoded encodeGuarded(NewTask task) {
@@ -225,9 +241,20 @@ public final class Rdq {
     throw error instanceof RuntimeException unchecked ? unchecked : new UndeclaredThrowableException(error);
   }
 
-  private Submitted storeAlone(Encoded task, Map<String, Object> failure) {
-    var limit = new StoreLimit();
-    return alone(limit::borrow, connection -> limit.run(seconds -> handingOver(task, failure, seconds).apply(connection)));
+  /** Commits a failed call, once, however often its commit goes unanswered. */
+  private Submitted storeAlone(Encoded given, Map<String, Object> failure) {
+    Encoded task = given.withId();
+    List<Submitted> answers = new Store(dataSource, true, (connection, seconds) -> {
+      Submitted answer = submitting(task, Json.write(failure), seconds).apply(connection);
+      if (answer == null) {
+        return List.of();
+      }
+      // The answer comes before the commit. If the work does not run now, the caller is not its receiver, and what a
+      // repeat finds running is the task that this try has stored.
+      failure.remove("unless_running");
+      return List.of(answer);
+    }).run();
+    return answers.isEmpty() ? null : logged(answers.get(0), task, failure);
   }
 
   /** Takes a step towards storing a failed call, and keeps the call's error if the step fails too. */
@@ -259,15 +286,12 @@ public final class Rdq {
     }
   }
 
-  private static Sql.Call<Connection, Submitted> handingOver(Encoded task, Map<String, Object> failure, int seconds) {
-    return connection -> {
-      Submitted submitted = submitting(task, Json.write(failure), seconds).apply(connection);
-      if (submitted != null) {
-        // Only the type, because a message may quote the payload.
-        LOG.warn("Handed a {} over to task {} in {}", failure.get("type"), submitted.id(), task.type().queue());
-      }
-      return submitted;
-    };
+  private static Submitted logged(Submitted submitted, Encoded task, Map<String, Object> failure) {
+    if (submitted != null) {
+      // Only the type, because a message may quote the payload.
+      LOG.warn("Handed a {} over to task {} in {}", failure.get("type"), submitted.id(), task.type().queue());
+    }
+    return submitted;
   }
 
   private static Sql.Call<Connection, Submitted> submitting(Encoded task, String failure, int seconds) {
@@ -275,9 +299,7 @@ public final class Rdq {
         task.options(), task.type().queue(), task.type().handler(), task.payload(), task.contentType(), failure).get(0);
   }
 
-  private Sql.Call<Connection, List<Submitted>> submitting(List<NewTask> tasks) {
-    var batch = new Repeats();
-    List<Encoded> all = tasks.stream().map(task -> task.encode(codec, tracing, batch)).toList();
+  private static Sql.Call<Connection, List<Submitted>> submitting(List<Encoded> all) {
     List<String> queues = all.stream().map(task -> task.type().queue()).distinct().toList();
     if (queues.size() > 1) {
       throw new IllegalArgumentException("the tasks are for the queues " + queues + "; make a call for each");
@@ -305,11 +327,7 @@ public final class Rdq {
   }
 
   private <T> T alone(Sql.Call<Connection, T> call) {
-    return alone(source -> new Borrowed(source.getConnection()), call);
-  }
-
-  private <T> T alone(Sql.Call<DataSource, Borrowed> borrow, Sql.Call<Connection, T> call) {
-    try (var borrowed = borrow.apply(dataSource)) {
+    try (var borrowed = new Borrowed(dataSource.getConnection())) {
       Connection connection = borrowed.connection();
       try {
         T result = call.apply(connection);
@@ -318,7 +336,7 @@ public final class Rdq {
         }
         return result;
       } catch (SQLException e) {
-        if ("25006".equals(e.getSQLState())) {
+        if (Outages.READ_ONLY.equals(e.getSQLState())) {
           // The primary has become a standby, and the pool would keep lending this connection.
           Sql.discard(connection);
         }

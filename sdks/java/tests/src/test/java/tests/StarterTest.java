@@ -112,6 +112,30 @@ class StarterTest extends DatabaseTest {
     }
   }
 
+  @ParameterizedTest
+  @ValueSource(strings = {"usable", "read-only", "ended"})
+  void aHandOverAfterACommitTakesAnotherConnectionOnlyIfTheHeldOneIsLost(String state) {
+    var own = pool("after " + queue);
+    own.setMaximumPoolSize(state.equals("usable") ? 1 : 2);
+    try (own; var context = start(own, Application.class)) {
+      var template = context.getBean(TransactionTemplate.class);
+      var held = context.getBean(JdbcTemplate.class);
+      template.setReadOnly(true);
+      template.executeWithoutResult(status -> {
+        held.execute("set default_transaction_read_only = " + state.equals("read-only"));
+        Integer pid = held.queryForObject("select pg_backend_pid()", Integer.class);
+        TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+          @Override
+          public void afterCommit() {
+            db.queryForList("select pg_terminate_backend(?, 90000) where ?", pid, state.equals("ended"));
+            context.getBean(Rdq.class).handOver(charge.with(new Charge(1)), new IOException());
+          }
+        });
+      });
+      assertEquals(1, tasks().size());
+    }
+  }
+
   @Test
   void aSubmitAfterTheEndOfATransactionIsStoredWithoutAutoCommitOrASecondConnection() {
     var manual = pool("manual");

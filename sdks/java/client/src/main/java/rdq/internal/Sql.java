@@ -60,6 +60,13 @@ public final class Sql {
     }
   }
 
+  /** Commits, and throws if a failover could undo that. */
+  public static void commit(Connection connection) throws SQLException {
+    connection.clearWarnings();
+    connection.commit();
+    requireReplicated(connection.getWarnings());
+  }
+
   /** Breaks a connection, so that its pool does not lend it again. It still has to be closed. */
   public static void discard(Connection connection) {
     try {

@@ -48,13 +48,16 @@ final class Transactions implements BeanPostProcessor, TransactionExecutionListe
   /**
    * Returns the source of connections for what commits by itself. A thread that still holds the connection of an ended
    * transaction gets that one, because threads that each hold one and wait for another could drain the pool.
+   * But not if it is closed or read-only, as after a restart or a failover.
    */
   static DataSource outside(DataSource target) {
     return new DelegatingDataSource(target) {
       @Override
       public Connection getConnection() throws SQLException {
         Optional<ConnectionHolder> ended = bound(target).filter(Transactions::hasEnded);
-        return ended.isPresent() ? lend(ended.get().getConnection()) : target.getConnection();
+        End end = ended.map(ENDS::get).orElse(null);
+        boolean canLend = end != null && !end.discarded && !ended.get().getConnection().isClosed();
+        return canLend ? lend(ended.get().getConnection(), end) : target.getConnection();
       }
     };
   }
@@ -82,11 +85,14 @@ final class Transactions implements BeanPostProcessor, TransactionExecutionListe
    * Lends Spring's connection in auto-commit mode, so that a failure undoes no write of the application. Closing it only
    * restores the mode, on which the next transaction of a JPA session relies.
    */
-  private static Connection lend(Connection connection) throws SQLException {
+  private static Connection lend(Connection connection, End end) throws SQLException {
     boolean autoCommit = connection.getAutoCommit();
     connection.setAutoCommit(true);
     InvocationHandler lent = (proxy, method, arguments) -> {
-      if (method.getName().matches("close|abort")) {
+      if (method.getName().equals("abort")) {
+        end.discarded = true;
+        return null;
+      } else if (method.getName().equals("close")) {
         connection.setAutoCommit(autoCommit);
         return null;
       }
@@ -145,6 +151,7 @@ final class Transactions implements BeanPostProcessor, TransactionExecutionListe
   /** Learns of the end of a transaction before the application does. */
   private static final class End implements TransactionSynchronization {
     private boolean reached;
+    private boolean discarded;
 
     @Override
     public int getOrder() {
