@@ -124,6 +124,9 @@ create table rdq.task (
   first_payload_hash bytea,
   primary key (id)
 );
+-- The tasks of one dedupe key, for a withdrawal. A key may be too long for an index. No other query implies the
+-- condition, so none reads this index instead of the primary key.
+create index task_by_key on rdq.task (hashtextextended(dedupe_key, 0::bigint), queue, id) where dedupe_key <> '';
 
 -- The ticket of a PENDING task, which waits for its time or for a worker.
 create table rdq.due (
@@ -217,6 +220,10 @@ create index dead_by_queue on rdq.dead (queue, dead_at, task_id);
 create index dead_by_redrive on rdq.dead (redrive_id, dead_at, task_id) where redrive_id is not null;
 -- Pages through the dead letters of all queues.
 create index dead_by_time on rdq.dead (dead_at, task_id);
+-- The letters that a withdrawal would change, in the order of task_by_key. With the queue's name instead of its hash,
+-- the planner could read dead_by_queue and sort it, for each letter.
+create index dead_to_withdraw on rdq.dead (hashtextextended(queue, 0::bigint), task_id) where coalesce(blocks or reason <>
+    'CANCELLED', false);
 
 -- The ticket of a dead letter that an operator has put aside. It has the columns of rdq.dead, whose readers so need not
 -- skip it.
@@ -247,6 +254,9 @@ create index archived_by_fingerprint on rdq.archived (fingerprint, dead_at, task
 create index archived_by_queue on rdq.archived (queue, dead_at, task_id);
 -- Pages through the archive of all queues.
 create index archived_by_time on rdq.archived (dead_at, task_id);
+-- As dead_to_withdraw.
+create index archived_to_withdraw on rdq.archived (hashtextextended(queue, 0::bigint), task_id) where coalesce(blocks or
+    reason <> 'CANCELLED', false);
 
 -- The dedupe key of a task, for as long as the task is PENDING or IN_FLIGHT.
 create table rdq.dedupe (
@@ -259,6 +269,20 @@ create table rdq.dedupe (
 );
 -- The holders that an insert of the bare hash does not meet, for serializable submits.
 create index dedupe_with_suffix on rdq.dedupe (substr(key_hash, 1, 32)) where length(key_hash) > 32;
+
+-- The mark of a withdrawn task, kept as long as the task: see engine/withdrawn.sql.
+create table rdq.withdrawal (
+  task_id uuid not null,
+  id uuid not null default gen_random_uuid(),
+  -- That of the task, whose id may be used again.
+  created_at timestamptz not null,
+  at timestamptz not null,
+  -- The life in which it holds. Null for an open mark, which holds in any.
+  life integer,
+  primary key (task_id, id)
+);
+-- The open marks, for a tick.
+create index withdrawal_open on rdq.withdrawal (at) where life is null;
 
 -- The new idempotency key of a task whose payload a redrive has edited. Every other task has its id as that key.
 create table rdq.edited (
@@ -980,7 +1004,7 @@ create table rdq.probe_stream (
 create index probe_stream_by_time on rdq.probe_stream (queue, probe_at);
 
 -- A task with a dedupe key that has ended in a queue that recovers. It supersedes older letters that had died before it started,
--- and is kept for "within". A withdrawal of the key writes a row too, with its own time.
+-- and is kept for "within". In 0.6.0, a withdrawal of the key wrote a row too, with its own time.
 create table rdq.key_end (
   queue text collate "C" not null,
   -- When its last attempt started. 0.5.0 wrote when it ended. That nearly always gives the same answer, because two tasks of a key

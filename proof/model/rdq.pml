@@ -286,7 +286,7 @@ active [3] proctype session() {
 
   /* ---- Operators ---- */
 
-  /* rdq.cancel, rdq._cancel_many, rdq._keep_slots; and rdq.redrive, rdq._redrive. Each locks the ticket first. */
+  /* rdq.cancel, rdq._cancel_many, rdq._keep_slots; and rdq.redrive, rdq._redrive_letters. Each locks the ticket first. */
   :: atomic { is_idle ->
        choose_task();
        if

@@ -162,6 +162,8 @@ class Metrics:
                 pair.attempts("STALE", "").inc(len(group))
                 continue
             pair.attempts(outcome, error_class or "").inc(len(group))
+            if dead_reason == "CANCELLED":  # it was withdrawn, which must raise no alert
+                continue
             if dead_reason:
                 pair.dead(dead_reason).inc(len(group))
             elif outcome == "FAILED":

@@ -13,17 +13,18 @@ class Withdrawal:
     """What `withdraw` has found. Both numbers are 0 if no task has the key, as after a success."""
 
     withdrawn: int
-    """How many tasks it has taken back. None of them starts afterwards."""
+    """How many tasks were waiting, or held up a strict lane. Other dead letters are not counted."""
     running: int
-    """For how many it came too late. Such a task is retried if it fails, but no submit joins it."""
+    """For how many it came too late. Such a task is cancelled unless its attempt succeeds."""
 
 
 def withdraw(connection: object, queue: str, dedupe_key: Name) -> Withdrawal:
-    """Take back the tasks that wait under a dedupe key, in the connection's transaction.
+    """Take back the tasks of a dedupe key, in the connection's transaction.
 
-    A task that has never run is deleted, and one with a history is cancelled. Recovery no longer
-    sends the dead letters of the key. To move or replace a task, withdraw it and `submit` another
-    in the same transaction.
+    No attempt of them is claimed after the commit. A waiting task that has never run is deleted.
+    Any other that has not succeeded is cancelled, also a dead letter, so recovery and a redrive
+    by filter leave it out. To move or replace a task, withdraw it and `submit` another in the
+    same transaction.
 
     Like an ``update``, it waits for other transactions that have locked these tasks.
 

@@ -58,6 +58,7 @@ declare
   dead uuid[];
   succeeded uuid[];
   stacks text[];
+  keyed uuid[];
 begin
   while place <= cardinality(ids) loop
     exit when place > 1 and clock_timestamp() > least(until, slow_at + place * interval '1 ms');
@@ -115,7 +116,13 @@ begin
       delete from rdq.trip p where p.task_id = any (dead || succeeded);
     end if;
     delete from rdq.edited e where e.task_id = any (dead || succeeded);
-    delete from rdq.task t where t.id = any (dead || succeeded);
+    with gone as (
+      delete from rdq.task t where t.id = any (dead || succeeded) returning t.id, t.dedupe_key is not null as has_key
+    )
+    select array_agg(g.id) into keyed from gone g where g.has_key;
+    if keyed is not null then
+      perform rdq._forget_withdrawals(keyed);
+    end if;
   end loop;
   if stacks is not null then
     perform rdq._collect_stacks(stacks);

@@ -84,7 +84,8 @@ return (select coalesce(sum(c.value::bigint), 0) from jsonb_each(counts) c);
 create or replace function rdq._audited_counts(run rdq.run) returns jsonb
 language sql stable
 return case run.verb
-  when 'redrive' then '{"key_held": 0, "no_span": 0}' || (run.skipped_why - '{changed,out_of_order}'::text[]) || jsonb_build_object(
+  when 'redrive' then '{"key_held": 0, "no_span": 0}'
+  || (run.skipped_why - '{changed,out_of_order,withdrawn}'::text[]) || jsonb_build_object(
     'no_longer_dead', rdq._sum(run.skipped_why - '{key_held,no_span}'::text[]),
     'state', run.state, 'matched', run.matched, 'sent', run.done, 'succeeded', run.succeeded, 'died', run.died, 'cancelled', run.cancelled
   )

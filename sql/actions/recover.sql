@@ -53,6 +53,7 @@ begin
   with task as materialized (
     select
       g.id, t.handler, rdq._lane_id(t.queue, t.lane) as lane_id, l.life, t.seq, x.letter, d.due_at, f.failure, o.own, x.is_out, t.noted,
+      case when t.has_key then rdq._is_withdrawn(g.id, l.life) end as is_withdrawn,
       t.has_key and (settings.lane_order <> 'strict' or t.lane is null) and (x.letter).task_id is not null as may_be_stale,
       coalesce((x.letter).dead_at, (o.own).finished_at) as since,
       case when d.life is not null then d.give_up_at else least(rdq._deadline(l.life, t.give_up_at, f.failure), (
@@ -89,6 +90,7 @@ begin
     t.id,
     case
       when t.life is null then 'gone'
+      when t.is_withdrawn then 'never'
       when rdq._left_out(goes_back, t.noted, t.letter, t.failure) is not null then 'never'
       when not rdq._recovers(
         settings, t.letter, t.failure, t.since >= oldest, t.give_up_at <= moment, settings.ambiguous_attempts = 1 and exists (

@@ -24,8 +24,9 @@ $$;
 -- Moves dead letters back to rdq.due, to another queue or handler if one is given. Every redrive goes through this
 -- function. The result says why a dead letter was skipped: key_held, a live task has its dedupe key; no_span, it was
 -- submitted after its own deadline and no other is given; out_of_order, its strict lane has not waited for it;
--- locked, by another transaction. Tasks that are not dead are not returned.
-create or replace function rdq._redrive(
+-- withdrawn, unless that was before overrules_until; locked, by another transaction.
+-- Tasks that are not dead are not returned.
+create or replace function rdq._redrive_letters(
   task_ids uuid[],
   run_ats timestamptz[],
   give_up_at timestamptz default null,
@@ -34,7 +35,8 @@ create or replace function rdq._redrive(
   to_queue text default null,
   to_handler text default null,
   to_handler_version text default null,
-  out_of_order boolean default false
+  out_of_order boolean default false,
+  overrules_until timestamptz default '-infinity'
 ) returns table (task_id uuid, due_at timestamptz, life integer, skipped text)
 language plpgsql
 set enable_seqscan = off
@@ -51,6 +53,8 @@ declare
   without_span uuid[];
   key_held uuid[] := '{}';
   misordered uuid[] := '{}';
+  withdrawn uuid[] := '{}';
+  overruled rdq._ticket[];
   staying uuid[];
   due_again rdq._ticket[];
   any_strict boolean;
@@ -71,7 +75,8 @@ begin
       array_agg(d.ctid), array_agg(d.task_id),
       array_agg(rdq._new_ticket(
         d.task_id, d.queue, d.start_at, d.life + 1,
-        coalesce(_redrive.give_up_at, case when t.span > interval '0' then d.start_at + t.span end), d.lane_id, d.seq
+        coalesce(_redrive_letters.give_up_at, case when t.span > interval '0' then d.start_at + t.span end),
+        d.lane_id, d.seq
       )),
       array_agg(d.task_id) filter (where t.has_key), array_agg(d.task_id) filter (where t.span <= interval '0'),
       array_agg(distinct coalesce(to_queue collate "C", d.queue))
@@ -105,9 +110,23 @@ begin
     misordered := array(select l.id from unnest(locked) l (id) where l.id <> all (without_span) and rdq._is_out_of_order(l.id, to_queue, to_handler));
   end if;
   if keyed is not null then
-    key_held := rdq._duplicates(array(select unnest(keyed) except select unnest(without_span || misordered)), to_queue);
+    -- This snapshot is newer than the locks, so it has the mark of each withdrawal that has locked one of the letters.
+    select
+      coalesce(array_agg(d.task_id) filter (where w.at > overrules_until), '{}'),
+      array_agg(d) filter (where w.at <= overrules_until)
+    into withdrawn, overruled
+    from unnest(due_again) d
+    cross join lateral rdq._withdrawn_at(d.task_id, d.life - 1) w (at)
+    where (d.task_id in (select unnest(keyed) except select unnest(without_span))) is true;
+    misordered := array(select unnest(misordered) except select unnest(withdrawn));
+    key_held := rdq._duplicates(
+      array(select unnest(keyed) except select unnest(without_span || misordered || withdrawn)), to_queue
+    );
+    perform rdq._close_withdrawal(d.task_id, d.life - 1)
+    from unnest(overruled) d
+    where d.task_id <> all (key_held || misordered);
   end if;
-  staying := key_held || without_span || misordered;
+  staying := key_held || without_span || misordered || withdrawn;
   if staying <> '{}' then
     due_again := (select array_agg(d) from unnest(due_again) d where d.task_id <> all (staying));
   end if;
@@ -116,7 +135,8 @@ begin
     delete from rdq.dead d where d.ctid = any (ctids) and d.task_id <> all (staying) returning d as letter, d.task_id, d.life
   )
   insert into rdq.redriven (task_id, life, redrive_id, sent_at, letter, route)
-  select d.task_id, d.life + 1, _redrive.redrive_id, moment, d.letter, case when num_nonnulls(to_queue, to_handler, to_handler_version) > 0 or any_by_handler then (
+  select d.task_id, d.life + 1, _redrive_letters.redrive_id, moment, d.letter, case
+  when num_nonnulls(to_queue, to_handler, to_handler_version) > 0 or any_by_handler then (
     select jsonb_build_object(
       'handler_version', t.handler_version, 'first_handler', t.first_handler, 'lane', t.lane, 'has_left', num_nonnulls(to_queue, to_handler) > 0
     )
@@ -124,7 +144,7 @@ begin
     where t.id = d.task_id
   ) end
   from taken d
-  where _redrive.redrive_id is not null;
+  where _redrive_letters.redrive_id is not null;
   if num_nonnulls(to_queue, to_handler, to_handler_version) > 0 or any_by_handler then
     due_again := rdq._reroute(due_again, to_queue, to_handler, to_handler_version);
   end if;
@@ -141,6 +161,8 @@ begin
     union all
     select l.task_id, null, null, 'out_of_order' from unnest(misordered) l (task_id)
     union all
+    select w.task_id, null, null, 'withdrawn' from unnest(withdrawn) w (task_id)
+    union all
     select o.task_id, null, null, 'locked'
     from (
       select unnest(task_ids) as task_id except select unnest(locked)
@@ -155,7 +177,7 @@ $$;
 create or replace function rdq._reroute(tickets rdq._ticket[], to_queue text, to_handler text, to_handler_version text)
 returns rdq._ticket[]
 language plpgsql
--- Runs with the settings of _redrive().
+-- Runs with the settings of _redrive_letters().
 as $$
 begin
   -- A strict lane goes on when its dead head leaves.

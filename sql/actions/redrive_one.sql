@@ -90,7 +90,7 @@ begin
   perform rdq._restore(array[task.id])
   where rdq._lock_ticket('rdq.archived', (select a.ctid from rdq.archived a where a.task_id = task.id), task.id);
   perform rdq._retract(task.id), rdq._recall(array[task.id]);
-  -- _redrive() skips locked rows, but a task that was named is waited for.
+  -- _redrive_letters() skips locked rows, but a task that was named is waited for.
   if not rdq._lock_ticket('rdq.dead', (
     select d.ctid
     from rdq.dead d
@@ -109,8 +109,8 @@ begin
   payload := coalesce(rdq._patched(task, patch), rdq._framed_like(task.payload, payload));
   perform rdq._check_redriven(task, to_queue, payload, content_type, headers, run_at, give_up_at);
   select r.* into answer
-  from rdq._redrive(
-    array[task.id], array[run_at], give_up_at,
+  from rdq._redrive_letters(
+    array[task.id], array[run_at], give_up_at, overrules_until => 'infinity',
     to_queue => to_queue, to_handler => to_handler, to_handler_version => to_handler_version, out_of_order => out_of_order
   ) r;
   if answer.skipped = 'out_of_order' then

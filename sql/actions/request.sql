@@ -338,6 +338,8 @@ begin
         when num_nonnulls(run.to_queue, run.to_handler) = 0
           and (d.blocks and d.queue = any (waiting_queues) or d.lane_id is null and d.queue <> all (laned_queues))
         then false
+        -- It will be skipped.
+        when rdq._withdrawn_at(d.task_id, d.life) > rdq._overrules_until(run) then false
         else rdq._is_out_of_order(d.task_id, run.to_queue, run.to_handler)
       end
     having count(*) > 0;

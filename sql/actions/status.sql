@@ -101,7 +101,7 @@ comment on function rdq.run_status(uuid) is
   `lanes`, `queue_paused`, `locks`, `outcomes` or `no_tick`. A halted one has `too_many_failing`, `too_many_died`, `behind_dead`,
   `in_doubt`, `target_gone`, `trial_failed` or `trial_cancelled`. After a pause or cancel, the sentence is the operator''s reason.
 - `skipped_why`: `changed` by somebody else; `key_held`, because a live task has the dedupe key; `no_span`, because the task was submitted
-  after its own deadline; `out_of_order`; or `blocking` a strict lane
+  after its own deadline; `withdrawn` by its producer; `out_of_order`; or `blocking` a strict lane
 - `max_out`: how many tasks its window lets out, or null if that is open
 - `held_up_by`: what keeps its tasks from starting, with the causes of `rdq.lanes`, such as `{"breaker": 20}`. It looks at 200 tasks.
 - `cause`: what it was started for, as `rdq.cause_name` gives it

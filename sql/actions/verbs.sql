@@ -149,17 +149,28 @@ begin
     array_agg(r.task_id) filter (where r.skipped is null), array_agg(r.task_id) filter (where r.skipped is not null),
     array_agg(r.skipped) filter (where r.skipped is not null)
   into moved, refused, reasons
-  from rdq._redrive(
+  from rdq._redrive_letters(
     task_ids,
     case when run.per_second is not null or run.next_due_at > clock_timestamp() then
       array(select start_at + coalesce(rdq._periods(n, run.per_second), '0') from generate_series(0, cardinality(task_ids) - 1) n)
     end,
     died_until => run.began_at, redrive_id => run.run_id, to_queue => run.to_queue, to_handler => run.to_handler,
-    to_handler_version => run.to_handler_version, out_of_order => run.out_of_order
+    to_handler_version => run.to_handler_version, out_of_order => run.out_of_order,
+    overrules_until => rdq._overrules_until(run)
   ) r;
   perform rdq._apply_edits(run, moved) where run.edit is not null and moved is not null;
 end
 $$;
+
+-- Returns up to when a redrive overrules withdrawals. It does so only for tasks that it has selected by their ids or as
+-- CANCELLED, and not for those that it sends again or takes along, for which _unedited() has removed its start.
+create or replace function rdq._overrules_until(run rdq.run) returns timestamptz
+language sql immutable
+return case
+  when not isfinite(run.began_at) then '-infinity'
+  when run.is_listed or run.filter ? 'task_ids' or run.filter ->> 'dead_reason' = 'CANCELLED' then run.began_at
+  else '-infinity'
+end;
 
 -- Makes a run send letters as they are, whenever they died: to send them again, or if parked.
 create or replace function rdq._unedited(run rdq.run) returns rdq.run

@@ -46,9 +46,12 @@ begin
         least(stride * count(*) filter (
           where t.dedupe_key is not null and (d.blocks and d.queue = coalesce(run.to_queue, d.queue)) is not true
             and rdq._is_key_held(coalesce(run.to_queue, d.queue), rdq._key_hash(t.dedupe_key))
-        ), run.matched) as key_held
+        ), run.matched) as key_held,
+        least(stride * count(*) filter (
+          where t.dedupe_key is not null and rdq._withdrawn_at(d.task_id, d.life) > rdq._overrules_until(run)
+        ), run.matched) as withdrawn
       from (
-        select d.task_id, d.queue, d.blocks from rdq._letters_of(run, selection, task_ids) d
+        select d.task_id, d.queue, d.life, d.blocks from rdq._letters_of(run, selection, task_ids) d
         where uuid_hash_extended(d.task_id, 0) % stride = 0 offset 0
       ) d
       cross join lateral (
@@ -89,6 +92,7 @@ begin
         (c.ambiguous, null, 'failed as AMBIGUOUS: {its|their} work may have been done already, and a redrive may do it again'),
         (c.same_version, null, 'died under code version %s, which is still the newest that was seen'),
         (s.key_held, about, '{has|have} a dedupe key that a live task has now: {it|they} will be skipped'),
+        (s.withdrawn, about, '{was|were} withdrawn and will be skipped: to redrive {it|them}, select {it|them} by id'),
         (s.too_late, about,
           'had a deadline that has passed: {it|each} gets as much time again; check that a late result is still useful'),
         (s.short_span, about,

@@ -24,7 +24,7 @@ $$;
 -- Makes redriven letters that are due together due in the order in which they came.
 create or replace function rdq._in_source_order(tickets rdq._ticket[]) returns rdq._ticket[]
 language plpgsql stable
--- Runs with the settings of _redrive().
+-- Runs with the settings of _redrive_letters().
 as $$
 begin
   if not exists (select from rdq.source) or not exists (select from rdq.source s where s.queue = any (array(select t.queue from unnest(tickets) t))) then

@@ -7,7 +7,8 @@
 -- and needs nobody to wake it. These functions run with the settings of claim().
 
 -- Returns those tasks of a claim that must not start now on this worker. It writes their new tickets, or leaves them to
--- _bury_unfit(). Each of them has vanished at its last attempt or has a dedupe key: the claim relies on that.
+-- _bury_unfit(), as it does a withdrawn task. Each of them has vanished at its last attempt or has a dedupe key: the
+-- claim relies on that.
 create or replace function rdq._keep_apart(tickets rdq.due[], runner text, queues text[], moment timestamptz) returns uuid[]
 language plpgsql
 as $$
@@ -27,7 +28,10 @@ begin
         select (select o.dedupe_key from rdq.task o where o.id = s.task_id)
         from rdq.stopping s
         where s.queue = any (queues collate "C") and s.expires_at > moment
-      )) is true as may_be_stopping
+      )) is true as may_be_stopping,
+      case when exists (select from rdq._withdrawal_marks(d.task_id)) then
+        rdq._is_withdrawn(d.task_id, d.life)
+      end as is_withdrawn
       from rdq.task t
       where t.id = d.task_id and t.dedupe_key is not null
       limit 1
@@ -36,14 +40,17 @@ begin
       select bool_or(h.task_id <> d.task_id) as has_others, bool_or(length(h.key_hash) > 32) as has_suffix
       from (select h.* from rdq._holders(d.queue, k.key_hash) h order by h.key_hash desc limit 2) h
     ) h
-    where k.may_be_stopping or h.has_others or h.has_suffix
+    where k.is_withdrawn or k.may_be_stopping or h.has_others or h.has_suffix
     order by d.queue, k.key_hash, d.due_at
   loop
-    if keyed.may_be_stopping or keyed.has_others or keyed.is_sent then
-      -- A letter that recovery has sent gives way to a withdrawal, and to a newer task by the rule of _duplicates().
+    if keyed.is_withdrawn then
+      needless := needless || keyed.task_id;
+      continue;
+    elsif keyed.may_be_stopping or keyed.has_others or keyed.is_sent then
+      -- A letter that recovery has sent gives way to a newer task, by the rule of _duplicates().
       if rdq._is_unfit(keyed.ticket, moment) or (
-        select rdq._is_withdrawn(keyed.task_id, keyed.life)
-          or (x.letter).blocks is not true and (rdq._is_key_held(keyed.queue, keyed.key_hash) or rdq._is_superseded(keyed.task_id))
+        select (x.letter).blocks is not true
+          and (rdq._is_key_held(keyed.queue, keyed.key_hash) or rdq._is_superseded(keyed.task_id))
         from rdq._extra(keyed.task_id, keyed.life) x
         where (x.letter).task_id is not null
       ) then

@@ -20,7 +20,10 @@ $$;
 -- Makes tasks dead letters, as of now unless they have a dead_at. The caller has taken their tickets. A death that has
 -- a fingerprint also has its handler, lane and error, and no dedupe key; for the others, these are looked up. Releases their
 -- keys, submits their events, and announces the deaths if the queue's notify is on (NOTIFY rdq_dead, with queue, handler,
--- reason, count and one task_id as JSON). Deaths whose blocks is false are those of a withdrawal, and nobody is told of them.
+-- reason, count and one task_id as JSON).
+--
+-- A withdrawn task gets the reason of _withdrawn_reason() instead, and nobody is told of it if that is CANCELLED.
+-- Deaths whose blocks is false are those of _withdraw(), which itself lets their lanes go on.
 create or replace function rdq._bury(deaths rdq.dead[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -38,14 +41,28 @@ declare
   has_events boolean;
   has_redriven boolean;
   keyed uuid[];
+  withdrawn uuid[];
+  silent uuid[];
 begin
   with dying as (
     select
       array_agg(d::rdq.dead) as deaths, array_agg(t.handler) as handlers, array_agg(rdq._lane_id(d.queue, t.lane)) as lane_ids,
-      array_agg(t.seq) as seqs, array_agg(a.attempt) as attempts, array_agg(d.reason) as reasons,
-      array_agg(d.task_id) filter (where t.dedupe_key is not null) as keyed
+      array_agg(t.seq) as seqs, array_agg(a.attempt) as attempts,
+      array_agg(coalesce(t.withdrawn_as, d.reason)) as reasons,
+      array_agg(d.task_id) filter (where t.dedupe_key is not null) as keyed,
+      array_agg(d.task_id) filter (where t.withdrawn_as is not null) as withdrawn,
+      array_agg(d.task_id) filter (where t.withdrawn_as = 'CANCELLED') as silent
     from unnest(deaths) d
-    cross join lateral (select t.handler, t.lane, t.seq, t.dedupe_key from rdq.task t where t.id = d.task_id limit 1) t
+    cross join lateral (
+      select t.handler, t.lane, t.seq, t.dedupe_key, case
+        when t.dedupe_key is null then null
+        when is_withdrawal or rdq._is_withdrawn(d.task_id, d.life) then
+          rdq._withdrawn_reason(d.task_id, d.queue, d.life, died_as => null)
+      end collate "C" as withdrawn_as
+      from rdq.task t
+      where t.id = d.task_id
+      limit 1
+    ) t
     -- The last attempt that says something about the cause. A release counts only if releases were the cause.
     left join lateral (
       select a as attempt
@@ -60,14 +77,14 @@ begin
   ),
   judged as (
     select
-      (d.death).task_id, (d.death).queue, (d.death).life, (d.death).dead_at, (d.death).reason, d.handler, d.lane_id, d.seq,
+      (d.death).task_id, (d.death).queue, (d.death).life, (d.death).dead_at, d.reason, d.handler, d.lane_id, d.seq,
       (d.attempt).error_class, (d.attempt).code_version, left((d.attempt).message, 200) as message,
       coalesce((d.attempt).error_type, nullif((d.attempt).outcome, 'FAILED')) as error_type, d.fingerprint, false as is_new
     from (
       select unnest(d.deaths), unnest(d.handlers), unnest(d.lane_ids), unnest(d.seqs), unnest(d.attempts),
-        unnest(rdq._causes_of(d.handlers, d.attempts, d.reasons)) collate "C"
+        unnest(d.reasons), unnest(rdq._causes_of(d.handlers, d.attempts, d.reasons)) collate "C"
       from dying d
-    ) d (death, handler, lane_id, seq, attempt, fingerprint)
+    ) d (death, handler, lane_id, seq, attempt, reason, fingerprint)
     union all
     select
       d.task_id, d.queue, d.life, d.dead_at, d.reason, d.handler, d.lane_id, d.seq, d.error_class, d.code_version, left(d.message, 200),
@@ -108,9 +125,10 @@ begin
   -- One notification for each queue, handler and reason, so that many deaths at once need only a few.
   kind as (
     select b.queue, b.handler, b.reason, count(*) as size, min(b.task_id::text) as sample, min(b.dead_at) as first_at,
-      array_agg(b.task_id) as task_ids, array_agg(b.lane_id) as lane_ids, array_agg(b.fingerprint) as fingerprints
+      array_agg(b.task_id) as task_ids, array_agg(b.lane_id) as lane_ids, array_agg(b.fingerprint) as fingerprints,
+      (b.task_id = any ((select d.silent from dying d)::uuid[])) is true as is_silent
     from buried b
-    group by b.queue, b.handler, b.reason
+    group by b.queue, b.handler, b.reason, is_silent
   ),
   noted as (
     insert into rdq.outcome (queue, at, kind, ticket_at, task_ids, lane_ids, errors)
@@ -120,16 +138,20 @@ begin
     coalesce(sum(k.size), 0),
     array_agg(jsonb_build_object(
       'queue', k.queue, 'handler', k.handler, 'reason', k.reason, 'count', k.size, 'task_id', k.sample
-    )::text) filter (where q.notify),
+    )::text) filter (where q.notify and not k.is_silent),
     (select array_agg(b.queue) from buried b where b.lane_id is not null),
     (select array_agg(b.lane_id) from buried b where b.lane_id is not null),
     bool_or((select true from rdq.event_target s where s.queue = k.queue and s.setting = 'on_dead' and s.target is not null limit 1)),
     exists (select from rdq.redriven r where r.task_id = any (array(select d.task_id from unnest(deaths) d where d.fingerprint is null))),
-    (select d.keyed from dying d)
-  into buried, notices, lane_queues, lane_ids, has_events, has_redriven, keyed
+    (select d.keyed from dying d), (select d.withdrawn from dying d), (select d.silent from dying d)
+  into buried, notices, lane_queues, lane_ids, has_events, has_redriven, keyed, withdrawn, silent
   from kind k
   left join lateral (select q.notify from rdq.queue q where q.queue = k.queue limit 1) q on true;
   perform rdq._check_conserved(array(select d.task_id from unnest(deaths) d), buried);
+  if withdrawn is not null then
+    deaths := rdq._as_buried(deaths);
+    perform rdq._cancel_withdrawn_letters(withdrawn);
+  end if;
   if keyed is not null then
     perform rdq._free_keys(array(select d.task_id from unnest(deaths) d where not rdq._may_supersede(d.reason))), rdq._end_keys(keyed);
   end if;
@@ -142,12 +164,22 @@ begin
   if lane_ids is not null then
     perform rdq._wake_lanes(lane_queues, lane_ids);
   end if;
-  if is_withdrawal then
-    return;
-  elsif has_events then
-    perform rdq._tell_deaths(array(select d.task_id from unnest(deaths) d));
+  if has_events then
+    perform rdq._tell_deaths(array(
+      select d.task_id from unnest(deaths) d where (d.task_id = any (silent)) is not true
+    ));
   end if;
   perform rdq._notify('rdq_dead', n.notice) from unnest(notices) n (notice);
+end
+$$;
+
+-- Returns deaths in their order, with the reasons that _bury() has given them.
+create or replace function rdq._as_buried(deaths rdq.dead[]) returns rdq.dead[]
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  return array(select coalesce((select x from rdq.dead x where x.task_id = d.task_id), d) from unnest(deaths) d);
 end
 $$;
 

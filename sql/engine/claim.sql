@@ -310,7 +310,7 @@ end
 $$;
 
 -- Buries the tasks of a claim that got no lease and were not put back: their deadline has passed or their budget is used up.
--- A dead letter that was out for an extra attempt is as it was.
+-- A dead letter that was out for an extra attempt is as it was. _bury() corrects the reason of a withdrawn task.
 create or replace function rdq._bury_unfit(tickets rdq.due[], moment timestamptz) returns void
 language plpgsql
 -- Runs with the settings of claim().

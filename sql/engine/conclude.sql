@@ -77,6 +77,7 @@ declare
   to_tally uuid[];
   their_lives integer[];
   guarded_lanes uuid[];
+  has_withdrawn boolean;
   concluded integer;
 begin
   if endings is null then
@@ -90,13 +91,16 @@ begin
     select
       e.task_id, h.next_no, e.life, e.queue, e.outcome, c.error_class, e.error_type, e.message, e.stack,
       e.detail, e.runner, e.code_version, e.started_at, e.finished_at, e.claim_token, e.give_up_at, e.not_before, n.next_at,
-      x.sent, (x.sent).task_id is not null and forced_reason is null as is_extra,
+      x.sent, t.is_withdrawn,
+      -- After an extra attempt a task goes back to where it was, but a withdrawn one not to its backoff.
+      forced_reason is null
+        and case when t.is_withdrawn then (x.sent).letter.task_id else (x.sent).task_id end is not null as is_extra,
       rdq._lane_id(e.queue, t.lane) as lane_id, t.seq, q.breaker is not null as has_breaker,
       case c.error_class
         when 'PERMANENT' then rdq._refusal_in(failures, e.failure_no)
         when 'AMBIGUOUS' then nullif(not rdq._is_classified(failures[e.failure_no]), true)
       end as is_refusal,
-      coalesce(forced_reason, rdq._verdict(
+      coalesce(forced_reason, case when t.is_withdrawn then 'CANCELLED' end, rdq._verdict(
         e.outcome, c.error_class,
         rdq._spent(
           h.runs + (e.outcome <> 'RELEASED' and e.started_at is not null)::integer,
@@ -111,7 +115,13 @@ begin
       )) as verdict
     from unnest(endings, stored) e
     cross join lateral (select q.* from rdq.queue q where q.queue = e.queue limit 1) q
-    cross join lateral (select t.max_attempts, t.lane, t.seq from rdq.task t where t.id = e.task_id limit 1) t
+    cross join lateral (
+      select t.max_attempts, t.lane, t.seq,
+        case when t.dedupe_key is not null then rdq._is_withdrawn(e.task_id, e.life) end as is_withdrawn
+      from rdq.task t
+      where t.id = e.task_id
+      limit 1
+    ) t
     left join lateral (select x::rdq.redriven as sent from rdq._extra(e.task_id, e.life) x where e.attempt_no > 1) x on true
     -- The offset makes plain columns of the counts. With expressions as arguments, _verdict() and _delay() are not inlined.
     cross join lateral (select h.* from rdq._tally(e.task_id, e.life, (e.outcome = 'FAILED' and e.attempt_no = 1) is not true) h offset 0) h
@@ -160,8 +170,10 @@ begin
     array_agg(j.sent) filter (where j.is_extra),
     array_agg(j.task_id) filter (where j.next_no % 32 = 0),
     array_agg(j.life) filter (where j.next_no % 32 = 0),
-    array_agg(j.lane_id) filter (where j.has_breaker and j.started_at is not null)
-  into retries, retry_classes, retry_types, deaths, death_classes, extras, to_tally, their_lives, guarded_lanes
+    array_agg(j.lane_id) filter (where j.has_breaker and j.started_at is not null),
+    bool_or(j.is_withdrawn)
+  into retries, retry_classes, retry_types, deaths, death_classes, extras, to_tally, their_lives, guarded_lanes,
+    has_withdrawn
   from judged j;
 
   concluded := coalesce(cardinality(retries), 0) + coalesce(cardinality(deaths), 0) + coalesce(cardinality(extras), 0);
@@ -180,6 +192,9 @@ begin
   end if;
   if deaths is not null then
     perform rdq._bury(deaths);
+    if has_withdrawn then
+      deaths := rdq._as_buried(deaths);
+    end if;
   end if;
   if extras is not null then
     return query select x.* from rdq._end_extras(extras) x;

@@ -9,7 +9,7 @@
 --   32 bytes   a submit under "waiting", for which 0.4.0 wrote 20 or none
 --
 -- A join leaves no trace, so a task may have been given new work at any time until it died. Its letter is therefore superseded
--- only by a newer task that started after that death. The newest task of a key is superseded only by a withdrawal.
+-- only by a newer task that started after that death. So the newest task of a key is never superseded.
 
 -- Returns the hash of a dedupe key.
 create or replace function rdq._key_hash(dedupe_key text) returns bytea
@@ -105,7 +105,6 @@ language sql immutable
 return dead_reason not in ('CANCELLED', 'DEADLINE', 'UNROUTABLE', 'BEHIND');
 
 -- Tells whether a newer task of the same key has started after the death of a letter, and has ended, in a queue that recovers.
--- A withdrawal of the key counts as such a task.
 create or replace function rdq._is_superseded(task_id uuid) returns boolean
 language plpgsql stable
 -- Runs with the settings of its callers. Reads key_end_by_key.

@@ -91,7 +91,10 @@ begin
   from unnest(sent) s
   cross join lateral (select a.* from rdq.attempt a where a.task_id = s.task_id order by a.attempt_no desc limit 1) a
   cross join lateral (select rdq._verdict_of_extra(a, s.letter, q) from rdq.queue q where q.queue = a.queue limit 1) v (verdict);
-  perform rdq._bury(deaths) where deaths is not null;
+  if deaths is not null then
+    perform rdq._bury(deaths);
+    deaths := rdq._as_buried(deaths);
+  end if;
   perform rdq._return(failed, 'DEAD') where failed is not null;
   perform rdq._return(released, 'CANCELLED') where released is not null;
   -- Workers count a death for each dead_reason, so a letter that is as it was has none.
@@ -115,7 +118,7 @@ declare
   letters uuid[];
   lane_queues text[];
   lane_ids uuid[];
-  withdrawn rdq.dead[];
+  withdrawn uuid[];
 begin
   with back as (
     insert into rdq.dead
@@ -128,13 +131,12 @@ begin
     returning dead.*
   )
   select array_agg(b.task_id), array_agg(b.queue) filter (where b.lane_id is not null), array_agg(b.lane_id) filter (where b.lane_id is not null),
-    array_agg(b::rdq.dead) filter (where rdq._is_withdrawn(b.task_id, b.life))
+    array_agg(b.task_id) filter (where rdq._is_withdrawn(b.task_id, b.life))
   into letters, lane_queues, lane_ids, withdrawn
   from back b;
   perform rdq._free_keys(letters) where letters is not null;
   if withdrawn is not null then
-    -- No worker waits for a producer. A letter that stays is sent again, and the claim returns it here.
-    perform rdq._cancel_letters(array(select x from unnest(withdrawn) x where rdq._lock_parked(x.lane_id)));
+    perform rdq._cancel_withdrawn_letters(withdrawn);
   end if;
   perform rdq._wake_lanes(lane_queues, lane_ids) where lane_ids is not null;
   perform rdq._schedule(array_agg(rdq._new_ticket(

@@ -116,7 +116,7 @@ begin
         -- Under "live", the submit would not get a task of its own, so it could not run before those who hold this one have ended.
         then not (rdq._is_next(d.ticket) or only_waiting and rdq._is_behind_locked(d.ticket))
       else d.due_at is not null
-    end as may_be_held, (select true from rdq._withdrawals(h.id) limit 1) as may_be_withdrawn
+    end as may_be_held, (select true from rdq._withdrawal_marks(h.id) limit 1) as may_be_withdrawn
     from unnest(holders) h (id)
     left join lateral (select d as ticket, d.due_at, d.seq, d.give_up_at, d.life, d.xmax from rdq.due d where d.task_id = h.id limit 1) d on true
     where (d.give_up_at <= clock_timestamp()) is not true

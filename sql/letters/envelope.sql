@@ -48,7 +48,11 @@ begin
       from rdq._all_dead d
       where d.task_id = task.id
     )
-  ) || case when brief then '{}' else
+  ) || case
+    when task.dedupe_key is not null and rdq._is_withdrawn(task.id, state.redrive_count)
+      then jsonb '{"withdrawn": true}'
+    else '{}'
+  end || case when brief then '{}' else
     rdq._payload_fields(task.queue, task.payload) || rdq._guarded_fields(task, state.redrive_count) || jsonb_build_object(
       'attempts', (
         select coalesce(jsonb_agg(jsonb_build_object(

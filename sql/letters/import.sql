@@ -134,7 +134,7 @@ begin
     "content_type": "string", "headers": "object", "lane": "string?", "seq": "whole number?", "max_attempts": "count?",
     "dedupe_key": "string?", "created_at": "time", "run_at": "time?", "give_up_at": "time?", "status": "string",
     "redrive_count": "count", "next_attempt_at": "time?", "deadline_at": "time?", "attempts": "array", "dead": "object?",
-    "edited": "object?", "origin": "object?"}');
+    "edited": "object?", "origin": "object?", "withdrawn": "boolean?"}');
   perform rdq._check_kinds(format('attempts[%s].', a.ordinality - 1), a.value, '{
     "attempt_no": "count", "life": "count", "outcome": "string", "error_class": "string?", "error_type": "string?",
     "message": "string?", "stack": "string?", "runner": "string?", "code_version": "string?", "started_at": "time?",
@@ -315,6 +315,10 @@ begin
   if envelope -> 'origin' <> 'null' then
     insert into rdq.origin (task_id, likeness, content)
     values (id, rdq._enveloped_bytes(envelope, '{origin,likeness}'), rdq._enveloped_bytes(envelope, '{origin,content}'));
+  end if;
+  if envelope -> 'withdrawn' = 'true' and envelope ->> 'dedupe_key' is not null then
+    -- It may have been exported before it was cancelled. An open mark lets a tick see to that.
+    perform rdq._mark_withdrawn(id, life => null);
   end if;
   if status = 'PENDING' then
     perform rdq._schedule(array[rdq._new_ticket(

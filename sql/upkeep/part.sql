@@ -36,7 +36,8 @@ begin
         again_in := least(again_in, rdq._next_step_in(step.run, handled));
       when 'leases' then
         handled := handled + (select count(*) from rdq._reclaim(max_tasks - handled, scope, spare));
-        perform rdq._forget_slots(max_tasks, scope), rdq._forget_spared(scope), rdq._forget_streaks(scope);
+        perform rdq._forget_slots(max_tasks, scope), rdq._forget_spared(scope), rdq._forget_streaks(scope),
+          rdq._finish_withdrawals(max_tasks, scope);
       when 'deadlines' then handled := handled + rdq._give_up(max_tasks - handled, scope);
       when 'retention' then
         select handled + r.total, r.bytes_left into handled, bytes_left from rdq._retain_queue(subject, max_tasks - handled, bytes_left) r;

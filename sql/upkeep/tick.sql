@@ -18,6 +18,7 @@ comment on function rdq.tick(integer, text[], interval) is
 'Does one step of the periodic work. Workers call it every few seconds, through `rdq.upkeep`. It
 
 - takes back tasks whose leases have expired,
+- cancels withdrawn tasks whose attempts ended before their withdrawal committed,
 - makes dead letters of waiting tasks whose deadline has passed,
 - probes the causes of the queues that have `recover`, and starts a run for one that is over,
 - continues the runs of the caller''s queues: one redrive, and one of another verb,

@@ -18,7 +18,7 @@ SCHEMA = json.loads((ROOT / "docs/reference/envelope.schema.json").read_bytes())
 FIXTURES = {
     path.stem: json.loads(path.read_bytes()) for path in (ROOT / "sdks/fixtures").glob("*.json")
 }
-OPTIONAL = {("edited",), ("origin",)}
+OPTIONAL = {("withdrawn",), ("edited",), ("origin",)}
 Path = tuple[str | int, ...]
 
 
@@ -60,7 +60,8 @@ def test_the_fixtures_are_valid_and_have_exactly_the_keys_of_the_schema() -> Non
     for fixture in FIXTURES.values():
         Draft202012Validator(SCHEMA).validate(fixture)
     found = {key for name in FIXTURES.keys() - {"future"} for key in keys(FIXTURES[name], SCHEMA)}
-    assert found == dict(described(SCHEMA)).keys()
+    # Only an import reads this key, so the SDKs, which share the fixtures, have no field for it.
+    assert found | {("withdrawn",)} == dict(described(SCHEMA)).keys()
 
 
 def test_the_database_returns_every_fixture(db: Connection, database: str) -> None:

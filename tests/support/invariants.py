@@ -128,6 +128,15 @@ where t.dedupe_key is not null and h.status in ('PENDING', 'IN_FLIGHT')
       and substring(k.key_hash for 32) = sha256(convert_to(t.dedupe_key, 'UTF8'))
   )
 union all
+select 'a withdrawn task is live or blocks, and no tick will cancel it', w.task_id
+from rdq.withdrawal w
+join holding h on h.task_id = w.task_id and h.life = w.life
+where h.status <> 'DEAD' or exists (select from rdq.dead x where x.task_id = w.task_id and x.blocks)
+union all
+select 'the mark of a withdrawal has outlived its task', w.task_id
+from rdq.withdrawal w
+where w.life is not null and not exists (select from rdq.task t where t.id = w.task_id)
+union all
 select 'a redrive has lost count of what it sent', r.run_id
 from rdq.run r
 where r.verb = 'redrive' and r.done <> r.succeeded + r.died + r.cancelled

@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 from prometheus_client import CollectorRegistry
 
-from rdq_runner import Task, submit
+from rdq_runner import Handlers, Runner, Task, submit, withdraw
 from rdq_runner.database.rows import Tick
 from rdq_runner.monitoring.counters import MOST_PAIRS, OTHER, UNKNOWN, Metrics
 from rdq_runner.monitoring.upkeep import Upkeep
@@ -52,6 +52,25 @@ def test_attempts_are_counted_by_outcome_and_error_class(queue: Queue, watch: Wa
     assert scrape.value("rdq_dead_letters_total", handler="fail", reason="PERMANENT") == 1
     assert scrape.value("rdq_attempt_duration_seconds_count", handler="fail") == 4
     assert scrape.value("rdq_claim_latency_seconds_count", queue="q") == 6
+
+
+def test_a_withdrawn_task_that_fails_is_neither_a_death_nor_a_retry(
+    queue: Queue, database: str
+) -> None:
+    handlers, registry = Handlers(), CollectorRegistry()
+
+    @handlers.handler("h")
+    def withdraw_and_fail(task: Task) -> None:
+        withdraw(database, "q", "key")
+        raise ConnectionError
+
+    def counted() -> set[str]:
+        return {each.name for metric in registry.collect() for each in metric.samples if each.value}
+
+    submit(queue.db, "q", "h", {}, dedupe_key="key")
+    with Runner(database, queues=["q"], handlers=handlers, registry=registry):
+        wait_until(lambda: "rdq_attempts_total" in counted())
+        assert counted().isdisjoint({"rdq_dead_letters_total", "rdq_retries_total"})
 
 
 def test_a_probe_that_fails_is_neither_a_death_nor_a_failure_to_alert_on(

@@ -144,7 +144,7 @@ class Task:
     passed: bool = False
     """Whether it is a dead letter that its lane will never wait for again."""
     withdrawn_in: int | None = None
-    """The life in which it was withdrawn. No submit joins it then."""
+    """The life in which it was withdrawn. No submit joins it then, and it is not retried."""
     status: str = "PENDING"
     life: int = 0
     attempts: list[Attempt] = field(default_factory=list)
@@ -159,6 +159,19 @@ class Task:
     @property
     def live(self) -> bool:
         return self.status in LIVE
+
+    @property
+    def withdrawn(self) -> bool:
+        return self.withdrawn_in == self.life
+
+    def doubt(self, settings: Settings) -> str | None:
+        """Return why a person must look at it although it is withdrawn."""
+        reasons = [
+            attempt.error_class or "VANISHED"
+            for attempt in self.of_this_life()
+            if attempt.error_class == "AMBIGUOUS" or attempt.outcome == "LEASE_EXPIRED"
+        ]
+        return reasons[-1] if reasons and settings.ambiguous_attempts == 1 else None
 
     @property
     def without_span(self) -> bool:
@@ -293,7 +306,7 @@ class Model:
     def holders(self, queue: str, key: str | None, now: Window) -> list[Task]:
         """Return the tasks that a submit with a dedupe key may join."""
         keyed = (t for t in self.tasks.values() if key and (t.queue, t.key) == (queue, key))
-        wanted = (task for task in keyed if task.withdrawn_in != task.life)
+        wanted = (task for task in keyed if not task.withdrawn)
         return [task for task in wanted if task.takes_work(self.queues[queue], now)]
 
     def is_awaited(self, letter: Task, target: str) -> bool:
@@ -316,7 +329,20 @@ class Model:
             task.attempts.append(Attempt(task.life, "RELEASED", token=task.token))
             if task.expires.low > now.high:
                 self.places[task.token] = Place(task.queue, task.lane, task.expires, task.id)
-        task.bury("CANCELLED", now)
+        if task.withdrawn:
+            self.take_back([task], now)
+        else:
+            task.bury("CANCELLED", now)
+
+    def conclude(
+        self, task: Task, attempt: Attempt, now: Window, not_before: Window | None = None
+    ) -> None:
+        """End an attempt that has not succeeded."""
+        if task.withdrawn:
+            task.attempts.append(attempt)
+            self.take_back([task], now)
+        else:
+            task.conclude(attempt, self.settings(task), now, not_before)
 
     def withdraw(self, queue: str, key: str, now: Window) -> tuple[int, int]:
         """Return how many tasks are taken, and how many may be running."""
@@ -324,19 +350,28 @@ class Model:
         stopping = {place.task_id for place in self.places.values() if place.queue == queue}
         running = [t for t in keyed if t.status == "IN_FLIGHT" or t.id in stopping]
         taken = [t for t in keyed if t.status == "PENDING" or self.blocks(t)]
+        letters = [t for t in keyed if t not in taken and t.dead_reason not in (None, "CANCELLED")]
         for task in keyed:
-            if task.status == "IN_FLIGHT":
+            if task.live or task in taken + letters:
                 task.withdrawn_in = task.life
+        for task in letters:
+            self.bury_withdrawn(task, now)
         self.take_back(taken, now)
         return len(taken), len(running)
+
+    def bury_withdrawn(self, task: Task, now: Window) -> None:
+        doubt = task.doubt(self.settings(task))
+        reason = (task.dead_reason or doubt) if doubt else "CANCELLED"
+        if task.live or reason == "CANCELLED":
+            task.bury(reason, now)
+        task.passed = True
 
     def take_back(self, taken: list[Task], now: Window) -> None:
         """Delete or cancel withdrawn tasks, and let what is parked behind them wait again."""
         ahead = [t for t in taken if t.lane and t.dead_reason != "BEHIND"]
         order = list(self.tasks)
         for task in taken:
-            task.bury("CANCELLED", now)
-            task.passed = True
+            self.bury_withdrawn(task, now)
             if not task.attempts and task.life == 0:
                 del self.tasks[task.id]
         for task in ahead:

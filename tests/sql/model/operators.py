@@ -189,6 +189,8 @@ class Operators(World):
     def send_back(self, letters: list[Task], target: str, now: Window) -> list[Task]:
         """Check that a redrive sent all of these that it could, and return those."""
         possible = [task for task in letters if not task.without_span]
+        # A filter takes a withdrawn letter only as CANCELLED, and so none that is in doubt.
+        possible = [t for t in possible if not t.withdrawn or t.dead_reason == "CANCELLED"]
         sent = self.pending(possible)
         for task in sent:
             assert not self.model.is_duplicate(task, target, now)

@@ -32,7 +32,6 @@ from rdq.exchange(%s, %s, %s::jsonb[], %s, 'worker', %s)
 """
 # The model has no suspects, so each task is alone on a worker. See pgtap_tests/engine/suspect.
 ALONE = "update rdq.lease set runner = claim_token where runner = 'worker' returning true"
-PASSED = "select task_id from rdq.dead where not blocks"
 UNSUSPECTED = """
 update rdq.attempt set detail = detail - 'suspects_per_worker'
 where detail ? 'suspects_per_worker'
@@ -97,7 +96,6 @@ class Workers(World):
         """Check what a claim took, and take it in the model."""
         seen = self.database.seen()
         self.check_reclaimed(queues, max_tasks, now, seen)
-        self.follow_withdrawn_heads(now)
         opened = [queue for queue in queues if not self.model.queues[queue].paused]
         gone = [t for t in self.model.with_status("PENDING", opened) if seen[t.id].status == "DEAD"]
         parked = [task for task in gone if seen[task.id].dead_reason == "BEHIND"]
@@ -109,7 +107,6 @@ class Workers(World):
             task.bury("DEADLINE" if too_late else "EXHAUSTED", now)
             # The claim had taken it before it found that out.
             self.model.lanes[task.queue, task.lane].spend(now)
-        self.follow_withdrawn_heads(now)
         for task in parked:
             assert self.model.to_be_parked(task, now)
             task.bury("BEHIND", now)
@@ -134,17 +131,6 @@ class Workers(World):
         self.claims += claims
         self.database.rows(ALONE)
         return claims
-
-    def follow_withdrawn_heads(self, now: Window) -> None:
-        """Take back the dead heads that a claim has found to be withdrawn."""
-        heads = [
-            t
-            for t in self.model.tasks.values()
-            if t.withdrawn_in == t.life and self.model.blocks(t)
-        ]
-        if heads:
-            passed = {task_id for (task_id,) in self.database.rows(PASSED)}
-            self.model.take_back([head for head in heads if head.id in passed], now)
 
     def follow_put_back(
         self, queues: list[str], seen: Mapping[UUID, Seen], now: Window
@@ -259,7 +245,7 @@ class Workers(World):
             if task := self.model.held(*claim):
                 released = Attempt(task.life, "RELEASED")
                 not_before = now + min(timedelta(seconds=delay), DAY)
-                task.conclude(released, self.model.settings(task), now, not_before)
+                self.model.conclude(task, released, now, not_before)
             elif claim not in held and (task := self.model.tasks.get(claim.task_id)):
                 task.note_late(claim.token, "RELEASED")
 

@@ -126,7 +126,7 @@ class World(RuleBasedStateMachine):
         assert len(reclaimed) == min(limit, len(expired))
         for task in reclaimed:
             attempt = Attempt(task.life, "LEASE_EXPIRED", token=task.token)
-            task.conclude(attempt, self.model.settings(task), now)
+            self.model.conclude(task, attempt, now)
             parked = seen[task.id].dead_reason == "BEHIND"
             self.settle(task, "PENDING" if parked else seen[task.id].status)
         return {task.id for task in reclaimed}
@@ -152,7 +152,7 @@ class World(RuleBasedStateMachine):
             task.conclude(Attempt(task.life, "SUCCEEDED"), settings, now)
             return
         attempt = Attempt(task.life, "FAILED", failure.get("class") or "AMBIGUOUS")
-        task.conclude(attempt, settings, now, asked_for(failure, now, settings))
+        self.model.conclude(task, attempt, now, asked_for(failure, now, settings))
 
     def live_again(
         self,

@@ -115,7 +115,8 @@ def test_every_task_is_accounted_for_when_all_act_at_once(open_session: OpenSess
         f"""select archived from rdq.dlq_archive('{QUEUE}', '{{"max_tasks": 9}}')""",
         f"""select restored from rdq.dlq_restore('{QUEUE}', '{{"max_tasks": 5}}')""",
         "select purged from rdq.purge_where('q', max_tasks => 3)",
-        "select count(*) from rdq._redrive(array(select task_id from rdq.dead limit 3), null)"
+        "select count(*)"
+        " from rdq._redrive_letters(array(select task_id from rdq.dead limit 3), null)"
         " where skipped is null",
     ]
     calls = [s.start(repeat, s, query) for s, query in zip(sessions, queries, strict=True)]

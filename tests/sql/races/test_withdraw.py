@@ -163,17 +163,134 @@ def test_a_head_that_dies_during_its_withdrawal_blocks_its_lane_only_until_the_c
     assert second.claim_one().task_id == behind
 
 
-def test_a_withdrawn_task_that_retries_does_not_keep_its_replacement_from_a_redrive(first):
+def test_a_withdrawn_task_that_retries_does_not_keep_its_replacement_from_a_redrive(first, second):
     first.alter(backoff_base="1 hour")
     first.submit("key")
     claim = first.claim_one()
-    _, new = replace(first)
-    first.fail(claim)
-    first.bury(new)
+    with first.transaction():
+        _, new = replace(first)
+        assert second.fail(claim) == "PENDING"
+    first.fail(first.claim_one(), "PERMANENT")
 
     first.redrive(new)
 
     assert first.claim_one().task_id == new
+
+
+def end_attempt(session, claim, ending):
+    if ending == "released":
+        session.release([claim])
+    elif ending == "crashed":
+        session.expire_leases()
+        session.reclaim()
+    else:
+        session.fail(claim, "TRANSIENT" if ending == "retried" else "PERMANENT")
+    if ending == "archived":
+        session.execute("select rdq.archive(%s)", claim.task_id)
+    elif ending == "redriven":
+        assert session.redrive_all() == (1, 0)
+
+
+def dead_reason(session, task):
+    return session.value("select dead_reason from rdq.tasks where task_id = %s", task)
+
+
+@pytest.mark.parametrize("ticks_first", [False, True])
+@pytest.mark.parametrize(
+    "ending", ["retried", "released", "crashed", "dead", "archived", "redriven"]
+)
+def test_a_task_whose_attempt_ends_before_its_withdrawal_commits_is_cancelled(
+    first, second, ending, ticks_first
+):
+    task = first.submit("key")
+    claim = second.claim_one()
+    with first.transaction():
+        assert first.withdraw("key") == (0, 1)
+        end_attempt(second, claim, ending)
+    if not ticks_first:
+        assert second.redrive_all(states=["dead", "archived"])[0] == 0
+        assert second.claim() == []
+    second.tick()
+    assert dead_reason(first, task) == "CANCELLED"
+    first.redrive(task)
+    assert second.fail(second.claim_one()) == "PENDING"
+
+
+@pytest.mark.parametrize("ending", ["retried", "redriven"])
+def test_a_task_goes_on_if_its_withdrawal_is_rolled_back(first, second, ending):
+    task = first.submit("key")
+    claim = second.claim_one()
+    with first.transaction():
+        first.withdraw("key")
+        end_attempt(second, claim, ending)
+        raise psycopg.Rollback
+    second.tick()
+    assert second.claim_one().task_id == task
+
+
+@pytest.mark.parametrize("way", ["redriven by its id", "purged and submitted again"])
+def test_a_mark_that_no_tick_has_seen_does_not_cancel_wanted_work(first, second, way):
+    task = first.submit("key")
+    claim = second.claim_one()
+    with first.transaction():
+        first.withdraw("key")
+        second.fail(claim, "PERMANENT")
+        if way != "redriven by its id":
+            second.purge(task)
+    if way == "redriven by its id":
+        second.redrive(task)
+    else:
+        second.submit("key", task_id=task)
+    second.tick()
+    assert second.claim_one().task_id == task
+    assert first.rows("select from rdq.withdrawal where life is null") == []
+
+
+def test_a_task_that_moves_to_another_node_before_it_is_cancelled_stays_withdrawn(first, second):
+    task = first.submit("key")
+    claim = second.claim_one()
+    with first.transaction():
+        first.withdraw("key")
+        second.fail(claim)
+    let_pass(first.connection, timedelta(days=2))
+    first.execute("select rdq.purge_audit('1 day')")
+    first.execute("select rdq._receive(rdq._take_out(%s))", [task])
+    assert (second.claim(), dead_reason(first, task)) == ([], "CANCELLED")
+
+
+def test_a_redrive_that_selects_a_letter_during_its_withdrawal_skips_it(first, second):
+    first.bury(first.submit("key"))
+    with first.transaction():
+        first.withdraw("key")
+        assert second.redrive_all() == (0, 0)
+    probe(second)
+    assert (second.claim(), second.progress()) == ([], [("DONE", 0, 1, 0)])
+
+
+@pytest.mark.parametrize("verb", ["redrive", "archive"])
+def test_a_withdrawal_follows_a_letter_that_an_operator_is_moving(first, second, verb):
+    task = first.submit("key")
+    first.bury(task)
+    with first.transaction():
+        first.start_run(verb)
+        call = second.start(second.withdraw, "key")
+        call.wait_until_blocked_by(first)
+    assert (call.result(), dead_reason(first, task)) == ((verb == "redrive", 0), "CANCELLED")
+
+
+def test_a_handler_in_sql_that_fails_after_its_withdrawal_is_not_retried(first, second):
+    first.execute("""
+        create schema jobs;
+        create function jobs.h() returns void language plpgsql
+        as 'begin perform pg_advisory_xact_lock(1); raise serialization_failure; end'""")
+    task = first.value("select rdq.submit('q', 'h', '{}'::json, dedupe_key => 'key')")
+    with first.transaction():
+        first.execute("select pg_advisory_xact_lock(1)")
+        call = second.start(second.execute, "call rdq.work('{q}', 'jobs')")
+        call.wait_until_blocked_by(first)
+        assert first.withdraw("key") == (0, 1)
+    call.result()
+    assert (first.outcomes(task), dead_reason(first, task)) == (["FAILED"], "CANCELLED")
 
 
 @pytest.fixture
@@ -235,6 +352,17 @@ def test_an_old_snapshot_replaces_a_running_task(first, second, level, dedupe_wh
     first.execute(f"set default_transaction_isolation = '{level}'")
     answer, new = replace(first)
     assert (answer, len(live(first)), live(first)) == ((0, 1), 2, {old, new})
+
+
+def test_a_batch_of_deaths_announces_only_those_that_were_not_withdrawn(first, second):
+    _, wanted = first.submit("key"), first.submit("other")
+    claims = first.claim(2)
+    first.withdraw("key")
+    second.execute("listen rdq_dead")
+    first.report(claims, [{"class": "PERMANENT"}] * 2)
+    first.execute("notify rdq_dead, 'the end'")
+    death, end = second.connection.notifies(stop_after=2)
+    assert (str(wanted) in death.payload, end.payload) == (True, "the end")
 
 
 def test_a_withdrawal_sends_no_notice_of_a_death(first, second):

@@ -1,4 +1,7 @@
-"""Producers withdraw and resubmit shared keys beside workers. A seed fixes what each chooses."""
+"""Producers withdraw and resubmit shared keys beside workers, ticks and redrives by filter.
+
+Attempts succeed, fail, are released or crash. A seed fixes what each session chooses.
+"""
 
 import itertools
 import random
@@ -9,6 +12,7 @@ from threading import Event, Lock
 
 import psycopg
 import pytest
+from psycopg.types.json import Jsonb
 
 from tests.support.passing import let_pass
 
@@ -21,23 +25,34 @@ RETRYING = {"max_attempts": 1000}
 RECOVERING = {"max_attempts": 1, "recover": {"every": "1 second"}}
 QUEUES = {
     "retries": RETRYING,
+    "redrives": {"max_attempts": 1},
     "recover": RECOVERING,
     "recover in parking lanes": {**RECOVERING, "lane_order": "strict", "lane_on_dead": "park"},
 }
 SUBMIT = "select task_id, outcome from rdq.hand_over('q', 'h', '', dedupe_key => %s, lane => %s)"
 RUNNING = """
-select t.dedupe_key, l.claimed_at from rdq.lease l join rdq.task t on t.id = l.task_id
+select t.dedupe_key, l.claimed_at, rdq._is_extra(l.task_id, l.life)
+from rdq.lease l join rdq.task t on t.id = l.task_id
 where l.task_id = %s"""
+REDRIVE = """
+select done from rdq.start_run('redrive', %s, '{"slow_start": false, "out_of_order": true}')"""
 # What a claim has put back is due at once.
 HURRY = """
 update rdq.due set due_at = now() where task_id in
   (select task_id from rdq.due where due_at > now() for no key update skip locked)"""
+CRASH = "update rdq.lease set expires_at = clock_timestamp() where task_id = %s"
+ENDINGS = ["TRANSIENT"] * 5 + ["PERMANENT", "release", "crash"]
 TAKEN = "select task_id, at from rdq.audit where action = 'withdraw' and affected = 1"
 
 
+def redrive(session, **conditions):
+    return session.value(REDRIVE, Jsonb({"queue": "q", "states": "dead", **conditions}))
+
+
 class Stress:
-    def __init__(self, open_session, recovers):
-        self.open_session, self.recovers = open_session, recovers
+    def __init__(self, open_session, queue):
+        self.open_session, self.queue = open_session, queue
+        self.recovers = "recover" in QUEUES[queue]
         self.done, self.lock, self.clock = Event(), Lock(), itertools.count()
         self.versions = {key: [] for key in KEYS}
         """Each withdrawal of a key: its turn, when it had committed, and its replacement."""
@@ -59,8 +74,9 @@ class Stress:
             time.sleep(rng.random() * 0.03 + 0.5 * (self.recovers and rng.random() < 0.05))
 
     def has_met(self):
-        probes = ["probes"] * self.recovers
-        return all(self.seen[name] >= 3 for name in ["withdrawn", "running", *probes])
+        sent = ["probes"] * self.recovers + ["redriven"] * (self.queue == "redrives")
+        is_often = all(self.seen[name] >= 3 for name in ["withdrawn", "running", *sent])
+        return is_often and all(self.seen[ending] for ending in ENDINGS)
 
     def change(self, session, rng):
         changes = []
@@ -86,19 +102,37 @@ class Stress:
         claims = session.claim(3)
         keys = [session.rows(RUNNING, claim.task_id)[0] for claim in claims]
         with self.lock:
-            for claim, (key, claimed_at) in zip(claims, keys, strict=True):
+            for claim, (key, claimed_at, is_extra) in zip(claims, keys, strict=True):
                 assert key not in self.running
                 self.running.add(key)
                 self.starts.append((claim.task_id, began, claimed_at))
-                self.seen.update(probes=claim.attempt_no > 1)
+                self.seen.update(probes=is_extra)
         time.sleep(rng.random() * 0.02)
-        for claim, (key, _) in zip(claims, keys, strict=True):
+        for claim, (key, *_) in zip(claims, keys, strict=True):
             self.running.remove(key)
             if rng.random() < share_of_failures:
-                session.fail(claim)
+                self.fail(session, claim, rng.choice(ENDINGS))
             else:
                 assert session.complete(claim)
         return claims
+
+    def fail(self, session, claim, ending):
+        if ending == "crash":
+            session.execute(CRASH, claim.task_id)
+        elif ending == "release":
+            session.release([claim])
+        else:
+            session.fail(claim, ending)
+        with self.lock:
+            self.seen[ending] += 1
+
+    def keep_redriving(self, session, rng):
+        # Recovery gets only the letters that no redrive takes.
+        conditions = {"dead_reason": "PERMANENT"} if self.recovers else {}
+        while not self.done.wait(rng.random() * 0.2):
+            sent = redrive(session, **conditions)
+            with self.lock:
+                self.seen.update(redriven=sent)
 
     def keep_working(self, session, rng):
         while not self.done.is_set():
@@ -113,7 +147,7 @@ class Stress:
         return session.start(function, session, random.Random(seed))
 
     def run(self):
-        acts = [self.keep_ticking] + [self.keep_working] * WORKERS
+        acts = [self.keep_ticking, self.keep_redriving] + [self.keep_working] * WORKERS
         others = [self.start(act, -seed) for seed, act in enumerate(acts)]
         try:
             for call in [self.start(self.produce, seed + 1) for seed in range(PRODUCERS)]:
@@ -124,7 +158,9 @@ class Stress:
             call.result()
 
     def end_the_outage(self, session):
-        for _ in range(15):
+        for minute in range(15):
+            if minute >= 10:  # what has crashed or failed for good needs a person
+                redrive(session)
             let_pass(session.connection, timedelta(minutes=1))
             session.tick()
             while self.work(session, random.Random(0), share_of_failures=0):
@@ -147,7 +183,7 @@ def test_the_last_version_runs_alone_and_nothing_starts_after_its_withdrawal(
     first, open_session, queue, dedupe_while
 ):
     first.alter(**QUEUES[queue], dedupe_while=dedupe_while)
-    stress = Stress(open_session, recovers="recover" in QUEUES[queue])
+    stress = Stress(open_session, queue)
     stress.run()
     assert stress.has_met(), stress.seen
     taken = dict(first.rows(TAKEN))
@@ -157,9 +193,8 @@ def test_the_last_version_runs_alone_and_nothing_starts_after_its_withdrawal(
     starts_under_load = len(stress.starts)
     stress.end_the_outage(first)
     assert taken.keys().isdisjoint(task for task, *_ in stress.starts[starts_under_load:])
+    assert stress.started_after_a_withdrawal() == []
     last = [task for versions in stress.versions.values() if (task := max(versions)[2])]
     assert {first.status(task) for task in last} == {"SUCCEEDED"}
     assert first.value("select count(*) from rdq.dead where blocks") == 0
-    if stress.recovers:
-        # No task has a retry here, so this holds also for letters and for what was running.
-        assert stress.started_after_a_withdrawal() == []
+    assert first.rows("select reason from rdq.dead where reason <> 'CANCELLED'") == []

@@ -1,0 +1,17 @@
+-- The marks of withdrawn tasks: see sql/engine/withdrawn.sql.
+create table if not exists rdq.withdrawal (
+  task_id uuid not null,
+  id uuid not null default gen_random_uuid(),
+  created_at timestamptz not null,
+  at timestamptz not null,
+  life integer,
+  primary key (task_id, id)
+);
+-- Only where it is missing: "if not exists" would lock the table against writes in any case.
+do $$
+begin
+  if to_regclass('rdq.withdrawal_open') is null then
+    create index withdrawal_open on rdq.withdrawal (at) where life is null;
+  end if;
+end
+$$;
