@@ -1,5 +1,6 @@
 """Makes a plain function its own handler and guard, for `Handlers.function`."""
 
+import asyncio
 import inspect
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, replace
@@ -8,6 +9,7 @@ from traceback import walk_stack
 from typing import Any, ParamSpec, Protocol, Self, TypeVar, Unpack, overload
 from uuid import UUID
 
+from rdq_runner.producers import cancelled_calls
 from rdq_runner.producers.call_ids import Calling, new_id
 from rdq_runner.producers.guard import submit_failed, submit_failed_async
 from rdq_runner.producers.guarded_work import GuardedWork
@@ -30,6 +32,7 @@ class GuardedFunction(Protocol[P, R_co]):
     task cannot be stored, the call raises, as a `guard` does. So does a call that the function
     makes of itself in the same thread or asyncio task: only the outermost is stored.
     ``__wrapped__`` is the function without its guard: it has a `call_id`, and raises its errors.
+    An async call that is cancelled is kept as a ``CANCELLED`` dead letter, and raises as usual.
 
     Arguments follow the rules of a `QueuedHandler`'s payload. One that would not come back equal is
     a `ValueError` before the function runs, so that you do not first learn of it in an outage.
@@ -107,6 +110,10 @@ class Calls:
             try:
                 with Calling(its_id):
                     return await self.function(*args, **kwargs)
+            except asyncio.CancelledError as cancel:
+                if not (work.belongs_to_attempt() or self._is_recursive()):
+                    await cancelled_calls.keep(self.connection, work, cancel)
+                raise
             except Exception as error:
                 if work.belongs_to_attempt() or self._is_recursive():
                     raise

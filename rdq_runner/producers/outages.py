@@ -234,10 +234,16 @@ def _pause() -> float:
     return PAUSE_SECONDS * random.uniform(0.5, 1.5)
 
 
-async def _shielded(storing: Coroutine[Any, Any, R]) -> R:
+def in_background(storing: Coroutine[Any, Any, R]) -> asyncio.Task[R]:
+    """Start a task that goes on if nobody waits for it."""
     task = asyncio.create_task(storing, name="rdq-store")
     _storing.add(task)
     task.add_done_callback(_storing.discard)
+    return task
+
+
+async def _shielded(storing: Coroutine[Any, Any, R]) -> R:
+    task = in_background(storing)
     try:
         await asyncio.wait([task])  # which, if it is cancelled, leaves the task alone
     except asyncio.CancelledError:

@@ -179,6 +179,11 @@ begin
     end loop;
     exit when cardinality(fresh) = cardinality(tasks);
     perform rdq._await_standby();
+    perform rdq._replace_cancelled_calls(array(
+      select tasks[n]
+      from generate_subscripts(tasks, 1) n
+      where outcomes[places[n]] = 'known' and errors[numbers[n]] ->> 'type' is distinct from rdq._cancelled_call_type()
+    ));
     again := rdq._known_no_more(tasks, ids, taken_keys, fresh, case when is_batch then places end);
     exit when again = '{}';
     -- Submits the rest again, as if it had arrived a moment later.
@@ -237,6 +242,7 @@ begin
   -- The attempt ran outside rdq, so it uses up no budget.
   cross join lateral (
     select case
+      when t.error_type = rdq._cancelled_call_type() then 'CANCELLED'
       when t.gave_up is not null then 'EXHAUSTED'
       when rdq._forbids_repeat(t.error_class, settings.ambiguous_attempts) then 'AMBIGUOUS'
       else rdq._verdict('FAILED', t.error_class, 0, null, 0, null, 0, null, t.next_at, t.give_up_at)
@@ -268,13 +274,14 @@ begin
     )
     select array_agg(jsonb_populate_record(rdq._new_death(d.task_id, d.queue, 0, d.verdict), jsonb_build_object(
       'handler', d.handler, 'lane_id', d.lane_id, 'seq', d.seq, 'error_class', d.error_class, 'error_type', d.error_type,
-      'message', d.message, 'fingerprint', c.fingerprint
+      'message', d.message, 'fingerprint', c.fingerprint,
+      'blocks', case when d.verdict = 'CANCELLED' then false end
     )) order by d.ordinality)
     into deaths
     from dying d
     join cause c on (c.number, c.handler, c.verdict) = (d.number, d.handler, d.verdict);
     perform rdq._end_keys(array_agg(d.task_id)) from unnest(deaths) d where d.task_id in (select unnest(taken_keys)) having count(*) > 0;
-    perform rdq._bury(deaths);
+    perform rdq._bury(array_agg(d)) from unnest(deaths) d group by d.blocks;
   end if;
 end
 $$;

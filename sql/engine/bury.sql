@@ -23,7 +23,7 @@ $$;
 -- reason, count and one task_id as JSON).
 --
 -- A withdrawn task gets the reason of _withdrawn_reason() instead, and nobody is told of it if that is CANCELLED.
--- Deaths whose blocks is false are those of _withdraw(), which itself lets their lanes go on.
+-- Deaths whose blocks is false are those of _withdraw(), which itself lets their lanes go on, or cancelled calls.
 create or replace function rdq._bury(deaths rdq.dead[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -33,7 +33,7 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
-  is_withdrawal constant boolean := deaths[1].blocks is false;
+  blocks_nothing constant boolean := deaths[1].blocks is false;
   buried bigint;
   notices text[];
   lane_queues text[];
@@ -56,7 +56,7 @@ begin
     cross join lateral (
       select t.handler, t.lane, t.seq, t.dedupe_key, case
         when t.dedupe_key is null then null
-        when is_withdrawal or rdq._is_withdrawn(d.task_id, d.life) then
+        when blocks_nothing or rdq._is_withdrawn(d.task_id, d.life) then
           rdq._withdrawn_reason(d.task_id, d.queue, d.life, died_as => null)
       end collate "C" as withdrawn_as
       from rdq.task t
@@ -108,7 +108,7 @@ begin
         limit 1
       ) end,
       d.lane_id, d.seq,
-      case when d.lane_id is not null then (select rdq._waits_for_dead(q) and not is_withdrawal from rdq.queue q where q.queue = d.queue) end
+      case when d.lane_id is not null then (select rdq._waits_for_dead(q) and not blocks_nothing from rdq.queue q where q.queue = d.queue) end
     from judged d
     returning dead.*
   ),
@@ -163,6 +163,12 @@ begin
   having count(*) > 0;
   if lane_ids is not null then
     perform rdq._wake_lanes(lane_queues, lane_ids);
+  end if;
+  -- Nobody is told of a cancelled call, unless the queue leaves each doubt to a person.
+  if blocks_nothing and deaths[1].error_type = rdq._cancelled_call_type() and keyed is null then
+    if rdq._forbids_repeat('AMBIGUOUS', (rdq._queue(deaths[1].queue)).ambiguous_attempts) is not true then
+      return;
+    end if;
   end if;
   if has_events then
     perform rdq._tell_deaths(array(

@@ -64,7 +64,7 @@ begin
       max_attempts => max_attempts, give_up_at => deadline, dedupe_key => dedupe_key, created_at => moment, run_at => run_at,
       lane => its_lane, seq => its_seq
     );
-    error := rdq._clip_failure(error);
+    error := rdq._clip_failure(rdq._read_cancel(error));
     perform rdq._check_task(given, run_at, error, max_bytes);
     if (error ->> 'unless_running' in ('true', 'anywhere')) is true
       and rdq._is_work_running(given, error ->> 'unless_running' = 'anywhere')
@@ -179,6 +179,8 @@ A task may run more than once, so its handler must be idempotent.
   failure makes a dead letter at once, which joins no task and takes no key. If its class is `PERMANENT` only because your
   own retries are over, add `"gave_up": {"type", "class", "retried", "expires"}`. In a queue with `recover`, the letter is then `EXHAUSTED` if that
   error is `TRANSIENT`, or `AMBIGUOUS` and `retried`, and recovery may send it until `expires`.
+  The class `CANCELLED` keeps a call that its caller has cut off, as a `CANCELLED` dead letter with the error type
+  `rdq.CallCancelled`. It joins no task and blocks no lane, and a later submit with its id and handler replaces it.
 - `task_id`: an id of your own. If a task of the queue has it already, the call returns the id and changes
   nothing, so you can safely repeat a submit. If that task was submitted with another handler or payload, the call
   is refused (RD011). Payloads are compared byte by byte; the other arguments are not compared.
