@@ -143,8 +143,8 @@ create or replace function rdq._handler_functions() returns text[]
 language sql immutable
 return '{_check_handlers, _find_handler, _arguments_of, _plan_call, _misfit, _as_jsonb, _as_text, _call_handler, _pass_on_cancel,
   _payload_failure, _sql_failure, _sql_stack, _is_built_in, _arguments_as_input, _as_input, _hstore_text, _cast_back,
-  _convert, _is_convertible, _misfit_column, _input_settings, _input_headers, _set_input_settings, _temporary_objects,
-  _drop_temporary, _try_to_drop, _drop_after_guard, _closing_commands, _close_others}'::text[];
+  _convert, _is_convertible, _misfit_column, _input_settings, _input_headers, _set_input_settings,
+  _closing_commands, _close_others}'::text[];
 
 -- Defines the capabilities: which others each includes, and which functions and views it adds. `upkeep` is what
 -- workers, operators and servers have in common. A viewer has `_word_characters` because the `fingerprint` of 0.2.0 calls
@@ -156,7 +156,7 @@ as $$
   values
     ('producer', '{producer}'::text[],
       '{version, revision, my_access, uuid_v7, submit, submit_many, submit_row, hand_over, hand_over_many, max_payload_bytes,
-        withdraw, guard, _check_name, _is_name, _try_to_drop_as_owner}'::text[] || rdq._handler_functions()),
+        withdraw, guard, _check_name, _is_name}'::text[] || rdq._handler_functions()),
     ('worker', '{worker, upkeep}',
       '{version, revision, my_access, exchange, claim, claim_ahead, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
         upkeep, is_idle, wake_workers, unless_locked, is_edited, refused_queues, hand_back,
@@ -164,7 +164,8 @@ as $$
         sent_to, source_findings, source_problem, hold_back, unread, unread_behind, sighted, settle_read,
         withhold, letters_to_review, review_letters, left_out, source_groups, group_warnings,
         work, _work_on_one, _sql_runner, _check_work, _upkeep_and_warn, _session_settings, _setting_names, _restore_settings,
-        _statement_timeout, _dotted_strings, _holds_advisory_lock, _try_to_drop_as_owner}' || rdq._handler_functions()),
+        _statement_timeout, _dotted_strings, _holds_advisory_lock, _temporary_objects, _drop_temporary, _try_to_drop,
+        _try_to_drop_as_owner}' || rdq._handler_functions()),
     ('viewer', '{viewer}',
       '{version, revision, my_access, tasks, queues, queue_settings, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
         dead_letter_trends, code_versions, cause_notes, redrive_progress, redrive_outlook, redrive_slow_start, cause_name, fix_evidence, cause_standing,

@@ -6,7 +6,6 @@
 
 -- Calls the function of a handler. The outcome is SUCCEEDS, FAILS, or UNROUTABLE if nothing was called and the task is for a
 -- newer worker. It also catches a cancel and a timeout, so the caller must pass the failure to _pass_on_cancel().
--- checks_deferred is false for a guard, whose transaction goes on after the call.
 create or replace function rdq._call_handler(
   handlers text, handler text, payload bytea, task_id uuid, is_event boolean, is_edited boolean, checks_deferred boolean,
   out outcome text, out failure jsonb
@@ -16,10 +15,6 @@ as $$
 declare
   plan constant record := rdq._plan_call(handlers, handler, payload, is_event);
   outer_task_id constant text := coalesce(pg_catalog.current_setting('rdq.task_id', true), '');
-  callers_login constant name := session_user;
-  callers_role constant text := pg_catalog.current_setting('role');
-  callers_objects constant oid[] := case when not checks_deferred then rdq._temporary_objects() end;
-  handlers_role text;
   misfit text;
   context text;
   relation text;
@@ -37,12 +32,6 @@ begin
     if checks_deferred then
       -- No block can catch an error of the commit.
       set constraints all immediate;
-    elsif pg_catalog.pg_my_temp_schema() <> 0 and session_user = callers_login then
-      -- A role that the handler has set holds for the guard's caller too, but may have no access to rdq.
-      handlers_role := pg_catalog.current_setting('role');
-      perform pg_catalog.set_config('role', callers_role, true) where handlers_role <> callers_role;
-      perform rdq._drop_after_guard(callers_objects);
-      perform pg_catalog.set_config('role', handlers_role, true) where handlers_role <> callers_role;
     end if;
     perform pg_catalog.set_config('rdq.task_id', outer_task_id, true);
     outcome := 'SUCCEEDS';

@@ -2,6 +2,8 @@
 --
 -- So the session's objects are listed before a handler runs, and all others are removed after it. That happens in the
 -- transaction of its work, so no cancel can come between the two. session.sql does the same for settings.
+--
+-- A guard removes nothing. Its call is an ordinary one in its caller's session, who may want to read what it leaves.
 
 -- Returns the tables, views, sequences, types, functions and other objects in this session's temporary schema.
 create or replace function rdq._temporary_objects() returns oid[]
@@ -87,48 +89,8 @@ language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-  perform rdq._require_anywhere(case when rdq._queue_patterns('worker') = '{}' then 'producer' else 'worker' end);
+  perform rdq._require_anywhere('worker');
   return rdq._try_to_drop(kept);
-end
-$$;
-
--- Does _drop_temporary() after a guarded call, whose transaction goes on. Raises 53200 if that has dropped too many.
-create or replace function rdq._drop_after_guard(kept oid[]) returns void
-language plpgsql
-set search_path = pg_catalog, pg_temp
-as $$
-declare
-  -- A table has about ten locks, with its types, its key and its TOAST table. As many again are left to others.
-  locks_per_object constant integer := 20;
-  objects constant oid[] := rdq._temporary_objects();
-  dropped bigint;
-begin
-  if objects <@ kept then
-    return;
-  end if;
-  -- A deferred trigger that has yet to fire may need what was collected for it in a temporary table.
-  if exists (
-    select from pg_trigger t
-    where t.tgdeferrable and not t.tgisinternal and (
-      pg_stat_get_xact_tuples_inserted(t.tgrelid) + pg_stat_get_xact_tuples_updated(t.tgrelid)
-        + pg_stat_get_xact_tuples_deleted(t.tgrelid) > 0
-      or not current_setting('track_counts')::boolean
-    )
-  ) then
-    raise warning 'rdq: the temporary objects of a guarded call stay, because a deferred trigger may need them'
-      using hint = 'The next call sees them. Let the handler drop those that only it needs.';
-    return;
-  end if;
-  -- A dropped object stays locked until the commit, and a full lock table fails every session of the server. The error
-  -- undoes the call, which frees its locks, and leaves it to a worker.
-  dropped := coalesce(nullif(current_setting('rdq.dropped_objects', true), ''), '0')::bigint
-    + (select count(*) from unnest(objects) o (id) where o.id <> all (kept));
-  if dropped * locks_per_object
-    > current_setting('max_locks_per_transaction')::bigint * current_setting('max_connections')::bigint
-  then
-    raise out_of_memory using message = 'the guarded calls of this transaction have created too many temporary objects';
-  end if;
-  perform set_config('rdq.dropped_objects', dropped::text, true), rdq._drop_temporary(kept);
 end
 $$;
 

@@ -58,10 +58,6 @@ def work(db, session):
     session.execute(WORK)
 
 
-def guard(_, session):
-    session.execute(GUARD, [TASKS])
-
-
 def assert_all_done(db, count=TASKS):
     assert column(db, "select last_message from rdq.tasks where status <> 'SUCCEEDED'") == []
     assert value(db, "select count(*) from jobs.ledger") == count
@@ -69,51 +65,47 @@ def assert_all_done(db, count=TASKS):
 
 @pytest.mark.parametrize("security", ["invoker", "definer"])
 @pytest.mark.parametrize("own", [[], ["mine"]], ids=["alone", "beside the caller's"])
-@pytest.mark.parametrize(("run", "capability"), [(work, "worker"), (guard, "producer")])
-def test_temporary_objects_end_with_their_task(db, caller, run, capability, own, security):
+def test_temporary_objects_end_with_their_task(db, caller, own, security):
     define(db, EVERY_KIND, security)
     owner = value(db, "select nspowner::regrole::text from pg_namespace where nspname = 'rdq'")
     db.execute(f"""
         alter function jobs.report owner to {owner};
         grant usage on schema jobs to {owner}; grant all on jobs.ledger to {owner}""")
-    session = caller(capability)
+    session = caller("worker")
     notices = []
     session.add_notice_handler(lambda notice: notices.append(notice.message_primary))
     for name in own:
         session.execute(f"create temporary table {name} as select 1")
 
-    run(db, session)
+    work(db, session)
 
     assert_all_done(db)
     assert (column(session, TABLES), notices) == (own, [])
 
 
-@pytest.mark.parametrize("run", [work, guard])
-def test_a_handler_may_fill_the_callers_table_and_end_as_another_role(db, connect, run):
+def test_a_handler_may_fill_the_callers_table_and_end_as_another_role(db, connect):
     define(db, f"reset role; {SCRATCH} insert into mine values (n); set role pg_monitor;")
     session = connect()
     session.execute("create temporary table mine (n int)")
 
-    if run is guard:
-        session.execute(GUARD, [1])
-        assert value(session, "select current_user") == "pg_monitor"
-        session.execute("reset role")
-    else:
-        work(db, session)
+    work(db, session)
 
     assert column(session, "table mine") == column(db, "table jobs.ledger") != []
     assert column(session, TABLES) == ["mine"]
 
 
-def test_a_table_that_cannot_be_dropped_is_named_and_fails_nothing(db):
-    define(db, f"{SCRATCH} open c for table scratch;")
-    notices = []
-    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+def test_a_table_that_cannot_be_dropped_is_named_and_fails_nothing(db, caller):
+    define(db, SCRATCH, "definer")
+    session, notices = caller("worker"), []
+    session.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    session.execute("create temporary table mine ()")
+    db.execute(SUBMIT, [1])
 
-    assert column(db, GUARD, 1) == [None]
+    session.execute(WORK)
 
+    assert_all_done(db, 1)
     [warning] = notices
-    assert '"scratch"' in warning
+    assert "scratch" in warning
 
 
 def test_cursors_and_prepared_statements_end_with_their_task(db, caller):
@@ -145,31 +137,9 @@ def test_an_advisory_lock_ends_with_its_task_but_the_callers_stays(db, connect):
     assert 77 in column(session, held)
 
 
-def test_a_guard_leaves_a_table_to_a_deferred_trigger(db):
-    db.execute("""
-        create function jobs.total() returns trigger language plpgsql as $$ begin
-          update jobs.ledger set note = (select count(*) from changed); return null;
-        end $$;
-        create constraint trigger total after insert on jobs.ledger initially deferred
-        for each row execute function jobs.total()""")
-    collect = "create temporary table if not exists changed (n int) on commit drop;"
-    define(db, f"{collect} insert into changed values (n); perform jobs.book(n);")
+def test_the_caller_of_a_guard_can_read_what_its_calls_have_left(db):
+    define(db, "create temporary table if not exists seen (id int); insert into seen values (n);")
 
-    guard(db, db)
+    assert column(db, GUARD, TASKS) == [None] * TASKS
 
-    assert column(db, "select distinct note from jobs.ledger") == [str(TASKS)]
-
-
-def test_guards_leave_their_calls_to_a_worker_before_the_lock_table_is_full(db):
-    define(db, SCRATCH)
-    room_for_one = """
-        select set_config('rdq.dropped_objects', (current_setting('max_connections')::int
-          * current_setting('max_locks_per_transaction')::int / 20 - 1)::text, true)"""
-    with db.transaction():
-        db.execute(room_for_one)
-        guard(db, db)
-    assert column(db, "select last_error_class from rdq.tasks") == ["TRANSIENT"] * (TASKS - 1)
-
-    db.execute(WORK)
-
-    assert_all_done(db)
+    assert column(db, "table seen") == [1, 2, 3]
