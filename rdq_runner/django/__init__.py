@@ -18,9 +18,9 @@
   ``TransactionTestCase`` leaves them behind, and can run them with a ``Sandbox(dsn())`` or
   ``call_command("rdq", "run", …, "--until-idle")``, which raises ``SystemExit`` if the runner
   fails. In a test, every command uses the test database of its alias, whatever variables or a
-  configuration file say, and fails if there is none. Only ``--dsn``, ``--node`` and pytest's
-  fixture ``rdq`` lead elsewhere. If your tests use an existing database, give its name as ``NAME``
-  in ``TEST`` too.
+  configuration file say, and fails if there is none. Only ``--dsn`` and ``--node`` lead elsewhere,
+  and an ``RDQ_DSN`` outside ``DATABASES`` if the test has set it or the project has no PostgreSQL.
+  If your tests use an existing database, give its name as ``NAME`` in ``TEST`` too.
 - **Upgrades** come as migrations, so ``migrate --check`` finds them. They work behind a pooler,
   wait at most 5 seconds for a lock, and skip other backends and databases where your router refuses
   the label ``rdq``. Migrating backwards removes nothing.

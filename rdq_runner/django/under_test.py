@@ -16,6 +16,7 @@ from django.db.backends.base.creation import TEST_DATABASE_PREFIX
 # A child process loads the settings again, and so learns of the test databases by this variable.
 _INHERITED: Final = "RDQ_TEST_DJANGO_DATABASES"
 _real_names: Final[dict[str, object]] = {}
+_DSN_AT_START: Final = os.environ.get("RDQ_DSN")
 
 
 def note_real_databases() -> None:
@@ -49,6 +50,11 @@ def has_test_database(alias: str) -> bool:
     if primary := connections[alias].settings_dict["TEST"].get("MIRROR"):
         return _name(alias) == _name(primary) and has_test_database(primary)
     return _is_renamed(alias) or _name(alias) == _test_name(alias)
+
+
+def has_set_dsn() -> bool:
+    """Whether the tests have set RDQ_DSN themselves, as the fixture `rdq` does."""
+    return os.environ.get("RDQ_DSN") != _DSN_AT_START
 
 
 def aliases_of(real_name: str | None) -> list[str]:

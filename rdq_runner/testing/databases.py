@@ -16,7 +16,6 @@ from rdq_runner.text.extras import install_command
 _DROP_TRIES = 3
 # Autovacuum has no role.
 _SESSIONS = "select pid from pg_stat_activity where datname = %s and usesysid is not null"
-_created: set[str] = set()
 
 
 @contextmanager
@@ -40,11 +39,6 @@ def temporary_copy(dsn: str) -> Iterator[str]:
     """Yield the URI of a copy of a database in which nobody else has a session."""
     with _database(dsn, conninfo.parameters(dsn)["dbname"]) as copy:
         yield copy
-
-
-def is_temporary(name: str | None) -> bool:
-    """Whether this process has created a database of this name for its tests."""
-    return name in _created
 
 
 def drop_database(server_dsn: str, name: str) -> None:
@@ -89,9 +83,7 @@ def _database(server_dsn: str, template: str) -> Iterator[str]:
     names = sql.Identifier(name), sql.Identifier(template)
     with conninfo.connect(server_dsn) as server:
         server.execute(sql.SQL("create database {} template {}").format(*names))
-    _created.add(name)
     try:
         yield as_uri(make_conninfo(server_dsn, dbname=name))
     finally:
-        _created.discard(name)
         drop_database(server_dsn, name)

@@ -75,16 +75,18 @@ def _environment(variables: Mapping[str, str]) -> Iterator[None]:
 
 def _dsn_for_test(alias: str | None) -> str | None:
     """Return the test database that stands in for the real one, or None if there is none."""
-    from rdq_runner.testing.databases import is_temporary
-
     given = os.environ.get("RDQ_DSN", "")
     try:
         name = conninfo.parameters(given).get("dbname")
     except psycopg.ProgrammingError:
         name = None
-    if not alias and is_temporary(name):  # that of the fixture `rdq`
-        return given
-    for each in [alias] if alias else under_test.aliases_of(name) or [_usual_database()]:
+    aliases = [alias] if alias else under_test.aliases_of(name)
+    if given and not aliases:
+        # It names no database of the project. Without PostgreSQL, Django has no stand-in for it.
+        has_postgresql = any(connections[each].vendor == "postgresql" for each in connections)
+        if under_test.has_set_dsn() or not has_postgresql:
+            return given
+    for each in aliases or [_usual_database()]:
         if under_test.has_test_database(each) and connections[each].vendor == "postgresql":
             return dsn(each)
     return None

@@ -112,6 +112,20 @@ def test_a_test_without_a_test_database_must_name_a_database(shop: Project, queu
     assert queues(queue) == {"q", "named"}
 
 
+def test_a_project_without_postgresql_tests_on_rdq_dsn(shop: Project, queue: Queue) -> None:
+    shop.write('# settings.py, at the end\nDATABASES = {"default": DATABASES["lite"]}\n')
+    shop.write("""# test_shop.py
+from django.core.management import call_command
+from django.test import TestCase
+
+class OnSqlite(TestCase):
+    def test(self):
+        call_command("rdq", "queue", "create", "given")
+""")
+    shop.type("django-admin test")
+    assert queues(queue) == {"q", "given"}
+
+
 def test_outside_of_tests_rdq_dsn_wins_whatever_looks_like_one(shop: Project, queue: Queue) -> None:
     shop.write("""# settings.py, at the end
 import django.core.mail, django.test
