@@ -7,11 +7,4 @@ create table if not exists rdq.withdrawal (
   life integer,
   primary key (task_id, id)
 );
--- Only where it is missing: "if not exists" would lock the table against writes in any case.
-do $$
-begin
-  if to_regclass('rdq.withdrawal_open') is null then
-    create index withdrawal_open on rdq.withdrawal (at) where life is null;
-  end if;
-end
-$$;
+create index if not exists withdrawal_open on rdq.withdrawal (at) where life is null;

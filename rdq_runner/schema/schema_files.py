@@ -19,8 +19,9 @@ _RELEASES: Final = {
     "0034": "trip_unread",
     "0048": "trip_by_offset",
     "0053": "trip_silent",
+    "0057": "lease_by_place",
 }
-"""The last step of each release from 0.2.0 to 0.5.0, and the last relation that it creates."""
+"""The last step of each release since 0.2.0, and the last relation that it creates."""
 
 _INCLUDE = re.compile(r"^\\ir (\S+)$", re.MULTILINE)
 _CHANGE = re.compile(r"\b(?:alter table|index if not exists \w+\s+on) rdq\.(\w+)")

@@ -83,6 +83,8 @@ declare
     when loads_functions and to_regclass('rdq.trip_unread') is null then '{attempt,dead,dedupe,gate,redriven,source,trip}'
     when loads_functions and to_regclass('rdq.trip_by_offset') is null then '{attempt,dedupe,gate,redriven,source,trip}'
     when loads_functions and to_regclass('rdq.trip_silent') is null then '{dedupe,trip}'
+  end::name[] || case
+    when loads_functions and to_regclass('rdq.lease_by_place') is null then '{archived,dead,lease,source,task}'
   end::name[];
   timeout constant interval := current_setting('lock_timeout');
   last_deadline constant timestamptz := clock_timestamp() + 12 * timeout;

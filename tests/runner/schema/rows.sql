@@ -201,6 +201,19 @@ update rdq.trip set has_successor = true where queue = 'billing';
 insert into rdq.upkeep_fault values ('retention', 'plain', now() - interval '1 hour', '1 second', '55P03', 'lock timeout', true);
 \endif
 
+select to_regproc('rdq.withdraw') is not null as since_0_6 \gset
+
+\if :since_0_6
+-- A task that was withdrawn while it ran, with its replacement; a dead letter with a key; and a task that is claimed ahead.
+select rdq.create_queue('visits'), rdq.submit('visits', 'h', 'Monday', dedupe_key => 'moved');
+select count(*) from rdq.claim('{visits}', 'reminder', lease => '1 day');
+select rdq.withdraw('visits', 'moved');
+select rdq.submit('visits', 'h', 'Tuesday', dedupe_key => 'moved');
+select rdq.submit('visits', 'h', 'Friday', dedupe_key => 'dead', error => '{"type": "E", "class": "PERMANENT"}');
+select rdq.create_queue('ahead', '{"lease": "1 hour"}'), rdq.submit('ahead', 'h', 'x');
+select count(*) from rdq.claim_ahead('{ahead}', 'prefetcher', 1, 1000);
+\endif
+
 -- This comes last, because a tick would delete it.
 \if :has_stacks
 insert into rdq.loose_stack select gen_random_uuid(), key from rdq.stack;

@@ -132,7 +132,7 @@ def acting_as(role, dsn, query):
 @pytest.mark.parametrize(
     ("commit", "tables"),
     [
-        (FOURTH, "rdq.due, rdq.lease"),
+        (FOURTH, "rdq.due"),
         (FIFTH, "rdq.attempt, rdq.gate"),
         (SIXTH, "rdq.dedupe, rdq.trip"),
         (LATEST, "rdq.dedupe, rdq.trip"),
@@ -142,8 +142,6 @@ def acting_as(role, dsn, query):
 def test_an_upgrade_waits_for_no_table_that_it_leaves_as_it_is(old, tables, upgrade):
     with psycopg.connect(old) as writer:
         writer.execute(f"lock table {tables} in row exclusive mode")
-        # It waits for those who write dead letters, to keep redrives from the keys that it indexes.
-        writer.execute("lock table rdq.dead in access share mode")
         upgrade(old)
     assert execute(old, "select rdq.version()") == [(NEEDED_SCHEMA,)]
 
@@ -263,6 +261,18 @@ def test_recovery_delivers_what_a_release_has_followed_or_only_noted(old):
     assert execute(old, "select count(*) from rdq.dead where queue = 'outage'") == [(4,)]
     with Sandbox(old) as sandbox:
         wait_until(is_delivered)
+
+
+@pytest.mark.parametrize("commit", [LATEST])
+def test_withdrawals_and_tasks_that_were_claimed_ahead_go_on_after_an_upgrade(old):
+    migrate(old)
+    held = "(task_id, claim_token{}) from rdq.lease where runner = '{}'"
+    execute(old, "select rdq.fail" + held.format(", 'E', error_class => 'TRANSIENT'", "reminder"))
+    assert execute(old, "select rdq.complete" + held.format("", "prefetcher")) == [(True,)]
+    assert execute(old, "select * from rdq.withdraw('visits', 'dead')") == [(0, 0)]
+    visits = "select rdq.payload_text(task_id), dead_reason from rdq.tasks where queue = 'visits'"
+    reasons = {"Monday": "CANCELLED", "Tuesday": None, "Friday": "CANCELLED"}
+    assert dict(execute(old, visits)) == reasons
 
 
 UNFINISHED = """
