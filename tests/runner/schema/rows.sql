@@ -211,7 +211,7 @@ select rdq.withdraw('visits', 'moved');
 select rdq.submit('visits', 'h', 'Tuesday', dedupe_key => 'moved');
 select rdq.submit('visits', 'h', 'Friday', dedupe_key => 'dead', error => '{"type": "E", "class": "PERMANENT"}');
 select rdq.create_queue('ahead', '{"lease": "1 hour"}'), rdq.submit('ahead', 'h', 'x');
-select count(*) from rdq.claim_ahead('{ahead}', 'prefetcher', 1, 1000);
+select count(*) from rdq.claim_ahead('{ahead}', 'prefetcher', 1);
 \endif
 
 -- This comes last, because a tick would delete it.
