@@ -48,7 +48,8 @@ begin
             and rdq._is_key_held(coalesce(run.to_queue, d.queue), rdq._key_hash(t.dedupe_key))
         ), run.matched) as key_held,
         least(stride * count(*) filter (
-          where t.dedupe_key is not null and rdq._withdrawn_at(d.task_id, d.life) > rdq._overrules_until(run)
+          where t.dedupe_key is not null and exists (select from rdq.withdrawal)
+            and rdq._withdrawn_at(d.task_id, d.life) > rdq._overrules_until(run)
         ), run.matched) as withdrawn
       from (
         select d.task_id, d.queue, d.life, d.blocks from rdq._letters_of(run, selection, task_ids) d
