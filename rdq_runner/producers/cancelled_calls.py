@@ -5,9 +5,15 @@
 
 import asyncio
 import logging
+import sys
+import time
+from collections.abc import Awaitable
+from contextlib import nullcontext
 from typing import Any, Final, cast
+from uuid import UUID
 
 from rdq_runner.producers.connections import is_source
+from rdq_runner.producers.detours import source_of
 from rdq_runner.producers.guarded_work import GuardedWork
 from rdq_runner.producers.outages import in_background
 from rdq_runner.tasks.outcomes import Failure, describe
@@ -26,22 +32,29 @@ async def keep(connection: object, work: GuardedWork, cancel: asyncio.CancelledE
         return  # the runner has stopped a handler, whose task stands for all its calls
     described = describe(cancel)
     failure = Failure(described.type, _MESSAGE, described.stack, error_class=cast(Any, "CANCELLED"))
-    if is_source(connection):
-        # It goes on by itself in an outage, and where anyio cancels each await of this task.
-        storing = in_background(_store(connection, work, failure, seconds=None))
-        await asyncio.wait([storing], timeout=LONGEST_DELAY_SECONDS)
-    else:
-        # The caller will use its connection again, so nothing may be left running on it.
-        await _store(connection, work, failure, LONGEST_DELAY_SECONDS)
+    source = connection if is_source(connection) else source_of(connection)
+    # anyio repeats its cancel at each await, unless that is shielded.
+    anyio = sys.modules.get("anyio")
+    with anyio.CancelScope(shield=True) if anyio else nullcontext():
+        if source is not None:
+            storing = in_background(_logged(work, work.hand_over_async(source, failure)))
+            # Functions that call each other share the delay of one cancellation.
+            until = vars(cancel).setdefault("_rdq_until", time.monotonic() + LONGEST_DELAY_SECONDS)
+            await asyncio.wait([storing], timeout=until - time.monotonic())
+        else:
+            await _logged(work, _join(connection, work, failure))
 
 
-async def _store(
-    connection: object, work: GuardedWork, failure: Failure, seconds: float | None
-) -> None:
+async def _join(connection: Any, work: GuardedWork, failure: Failure) -> UUID | None:
+    """Use a connection of asyncpg in a savepoint, and leave nothing running on it."""
+    async with asyncio.timeout(LONGEST_DELAY_SECONDS), connection.transaction():
+        return await work.hand_over_async(connection, failure)
+
+
+async def _logged(work: GuardedWork, storing: Awaitable[UUID | None]) -> None:
     route = {"queue": work.queue, "handler": work.handler}
     try:
-        async with asyncio.timeout(seconds):
-            task_id = await work.hand_over_async(connection, failure)
+        task_id = await storing
     except BaseException as error:
         say(logging.ERROR, "cancelled call not stored", error_type=type(error).__name__, **route)
         if not isinstance(error, Exception):

@@ -23,14 +23,17 @@ from typing import Any, Final, TypeVar
 import psycopg
 from psycopg.rows import tuple_row
 
+from rdq_runner.producers.detours import Detour
 from rdq_runner.producers.leaked_pools import watching, watching_async
 from rdq_runner.producers.libraries import (
+    PSYCOPG_CONNECTIONS,
     PSYCOPG_POOLS,
     SESSION_MAKERS,
     SESSIONS,
     database_of,
     discard,
     is_instance,
+    is_pooled,
 )
 from rdq_runner.producers.outages import note_commit
 from rdq_runner.producers.own_connection import OwnConnection
@@ -175,7 +178,7 @@ def _is_callers(returned: Any) -> bool:
         return bool(returned.in_transaction())
     if is_instance(returned, "asyncpg.Connection"):
         return bool(returned.is_closed())
-    if is_instance(returned, "psycopg.BaseConnection", "psycopg2.extensions.connection"):
+    if is_instance(returned, *PSYCOPG_CONNECTIONS):
         return bool(returned.closed)
     return isinstance(returned, nullcontext) and not is_source(returned.enter_result)
 
@@ -192,7 +195,10 @@ def _opened(open_one: Any, statement: Statement) -> Rows:
         if statement.call:
             end_backoff(open_one, statement.call)
         with watching(open_one, returned := open_one()):
-            return _returned(returned, statement)
+            try:
+                return _returned(returned, statement)
+            except Detour as detour:
+                return _returned(detour.source, statement)
 
     return _committed(open_one, statement, commit)
 
@@ -203,25 +209,39 @@ def _returned(returned: Any, statement: Statement) -> Rows:
         returned = returned()
     if _is_open_pool(returned) or not isinstance(returned, AbstractContextManager):
         return send(returned, statement)
+    statement.spare_transaction(returned)
     if _is_callers(returned):
         statement.forbid_repeat()
     if is_instance(returned, "psycopg2.extensions.connection"):
-        return _commit(returned, statement)  # its block would hide why the connection was closed
+        # Its block closes nothing, and would hide why the connection was lost.
+        return _commit(returned, statement, may_close=False)
     with returned as connection:
+        statement.spare_transaction(connection)
         if sender(connection) not in (_psycopg, _psycopg2, _sqlalchemy, _session):
             return send(connection, statement)
         # The end of the block may roll back, as with contextlib.closing, or do nothing at all.
-        return _commit(connection, statement)
+        return _commit(connection, statement, _may_close(returned, connection))
 
 
-def _commit(connection: Any, statement: Statement) -> Rows:
+def _may_close(returned: object, connection: object) -> bool:
+    """False if a block of the application has lent a connection, which may be its only one."""
+    return connection is returned or is_pooled(connection)
+
+
+def _leave_session(connection: Any, may_close: bool) -> object:
+    if not may_close:
+        raise Detour(connection)
+    return discard(connection)
+
+
+def _commit(connection: Any, statement: Statement, may_close: bool) -> Rows:
     try:
         with _explicit_transaction(connection, statement):
             try:
                 rows = statement.answered(send(connection, statement.begin()))
             except Exception as error:
                 if statement.needs_new_session(error):
-                    discard(connection)
+                    _leave_session(connection, may_close)
                 raise
         with _unless_in_block():
             connection.commit()
@@ -235,7 +255,7 @@ def _commit(connection: Any, statement: Statement) -> Rows:
 def _explicit_transaction(connection: Any, statement: Statement) -> Any:
     """Return a block in which a failed call gets its rows before it commits, also in autocommit."""
     is_needed = isinstance(connection, psycopg.BaseConnection) and connection.autocommit
-    return connection.transaction() if statement.call and is_needed else nullcontext()
+    return connection.transaction() if statement.wants_transaction and is_needed else nullcontext()
 
 
 def _blocks(returned: object) -> bool:
@@ -255,7 +275,10 @@ async def _try_async(open_one: Any, statement: Statement) -> Rows:
     if inspect.isawaitable(connection) and not isinstance(connection, AbstractAsyncContextManager):
         connection = await connection
     async with watching_async(open_one, connection):
-        return await _returned_async(connection, statement)
+        try:
+            return await _returned_async(connection, statement)
+        except Detour as detour:
+            return await _returned_async(detour.source, statement)
 
 
 async def _returned_async(connection: Any, statement: Statement) -> Rows:
@@ -264,6 +287,7 @@ async def _returned_async(connection: Any, statement: Statement) -> Rows:
         return await asyncio.to_thread(_returned, connection, statement)
     if is_instance(connection, "sqlalchemy.ext.asyncio.async_scoped_session"):
         connection = connection()
+    statement.spare_transaction(returned := connection)
     if _is_callers(connection):
         statement.forbid_repeat()
     async with AsyncExitStack() as stack:
@@ -274,22 +298,24 @@ async def _returned_async(connection: Any, statement: Statement) -> Rows:
                 connection = await stack.enter_async_context(connection)
         elif isinstance(connection, AbstractAsyncContextManager) and not _is_open_pool(connection):
             connection = await stack.enter_async_context(connection)
+        statement.spare_transaction(connection)
         if async_sender(connection) in (_psycopg_async, _sqlalchemy_async, _session_async):
-            return await _commit_async(connection, statement)
-        if statement.call and is_instance(connection, "asyncpg.Connection"):
-            return await _commit_asyncpg(connection, statement)
+            return await _commit_async(connection, statement, _may_close(returned, connection))
+        if statement.wants_transaction and is_instance(connection, "asyncpg.Connection"):
+            return await _commit_asyncpg(connection, statement, _may_close(returned, connection))
         return await send_async(connection, statement)
 
 
-async def _commit_async(connection: Any, statement: Statement) -> Rows:
+async def _commit_async(connection: Any, statement: Statement, may_close: bool) -> Rows:
     try:
         async with _explicit_transaction(connection, statement):
             try:
                 rows = statement.answered(await send_async(connection, statement.begin()))
             except Exception as error:
-                closing = statement.needs_new_session(error) and discard(connection)
-                if inspect.isawaitable(closing):
-                    await closing
+                if statement.needs_new_session(error):
+                    closing = _leave_session(connection, may_close)
+                    if inspect.isawaitable(closing):
+                        await closing
                 raise
         with _unless_in_block():
             await connection.commit()
@@ -300,7 +326,7 @@ async def _commit_async(connection: Any, statement: Statement) -> Rows:
     return rows
 
 
-async def _commit_asyncpg(connection: Any, statement: Statement) -> Rows:
+async def _commit_asyncpg(connection: Any, statement: Statement, may_close: bool) -> Rows:
     """Store a failed call in an explicit transaction, to get its rows before it commits."""
     is_ours = not connection.is_in_transaction()
     try:
@@ -311,7 +337,7 @@ async def _commit_asyncpg(connection: Any, statement: Statement) -> Rows:
             await connection.execute("commit")
     except BaseException as error:
         with suppress(Exception):
-            if statement.needs_new_session(error):
+            if may_close and statement.needs_new_session(error):
                 connection.terminate()
             elif is_ours:
                 await connection.execute("rollback")

@@ -23,6 +23,7 @@ from rdq_runner.producers.libraries import (
     PSYCOPG_POOLS,
     SESSION_MAKERS,
     SESSIONS,
+    SQLALCHEMY_CONNECTIONS,
     database_of,
     getter_key,
     is_instance,
@@ -33,7 +34,6 @@ NEW_IN_A_ROW: Final = 3
 """So many new pools from one function count as a leak."""
 # A pool of psycopg may still be connecting after its submit, so each is visited several times.
 _REMEMBERED: Final = 16
-_CONNECTIONS: Final = ("sqlalchemy.Connection", "sqlalchemy.ext.asyncio.AsyncConnection")
 
 
 class _Returned:
@@ -100,7 +100,7 @@ def _pool_of(value: Any) -> object:
         return _pool_of(value.kw.get("bind"))
     if is_instance(value, *SESSIONS):
         return _pool_of(getattr(value, "bind", None))
-    if is_instance(value, *_CONNECTIONS):
+    if is_instance(value, *SQLALCHEMY_CONNECTIONS):
         return _pool_of(value.engine)
     if is_instance(value, "asyncpg.pool.PoolAcquireContext"):
         return _pool_of(value.pool)

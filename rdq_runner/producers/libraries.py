@@ -15,6 +15,8 @@ import psycopg
 from rdq_runner.database import conninfo
 
 PSYCOPG_POOLS: Final = ("psycopg_pool.ConnectionPool", "psycopg_pool.AsyncConnectionPool")
+PSYCOPG_CONNECTIONS: Final = ("psycopg.BaseConnection", "psycopg2.extensions.connection")
+SQLALCHEMY_CONNECTIONS: Final = ("sqlalchemy.Connection", "sqlalchemy.ext.asyncio.AsyncConnection")
 ENGINES: Final = ("sqlalchemy.Engine", "sqlalchemy.ext.asyncio.AsyncEngine")
 SESSIONS: Final = ("sqlalchemy.orm.Session", "sqlalchemy.ext.asyncio.AsyncSession")
 SESSION_MAKERS: Final = ("sqlalchemy.orm.sessionmaker", "sqlalchemy.ext.asyncio.async_sessionmaker")
@@ -24,6 +26,12 @@ def is_instance(value: object, *paths: str) -> bool:
     """Whether a value is of one of these classes, whose modules need not be installed."""
     names = (path.rpartition(".") for path in paths)
     return any(isinstance(value, getattr(sys.modules.get(at), name, ())) for at, _, name in names)
+
+
+def is_pooled(connection: Any) -> bool:
+    """Whether a pool replaces this connection if it is discarded."""
+    kinds = (*SESSIONS, *SQLALCHEMY_CONNECTIONS, "asyncpg.pool.PoolConnectionProxy")
+    return is_instance(connection, *kinds) or getattr(connection, "_pool", None) is not None
 
 
 def discard(connection: Any) -> object:

@@ -120,9 +120,11 @@ class FailedCall:
     So each tenant's database has its own patience.
 
     :param patience: seconds, in place of `PATIENCE_SECONDS`.
+    :param is_cancelled: the call's caller was cancelled, so its work may be half done.
     """
 
-    def __init__(self, patience: float | None = None) -> None:
+    def __init__(self, patience: float | None = None, *, is_cancelled: bool = False) -> None:
+        self.is_cancelled = is_cancelled
         self.may_repeat = True
         """Cleared if the transaction turns out to be the caller's, whose other work is lost too."""
         self.is_connected = False
@@ -137,6 +139,11 @@ class FailedCall:
         self._deadline = math.inf
         self._database = _Database()
         self._error: Exception | None = None
+
+    @property
+    def may_begin_transaction(self) -> bool:
+        """False after PgBouncer has refused one, as it does in its statement mode."""
+        return "statement pooling" not in f"{self._error} {self._error and self._error.__cause__}"
 
     def store(self, source: object, commit: Callable[[], R]) -> R:
         """Call `commit` until it succeeds, or raise its last error."""
@@ -158,10 +165,20 @@ class FailedCall:
                     return await commit()
 
         key = self._turn_to(source)
-        # An application's function may return the session of the current asyncio task.
-        if not database_of(source) and self._begin(key):
-            with self._trying(source, key):
-                return await commit()
+        # The first try is made here. A function may return the session of the current asyncio task,
+        # and the submit on a connection string must reach its thread before the event loop ends.
+        if (isinstance(source, str) or not database_of(source)) and self._begin(key):
+            database = self._database
+            try:
+                with self._trying(source, key):
+                    return await commit()
+            except asyncio.CancelledError:
+                if not self.may_repeat:
+                    _log_lost(asyncio.CancelledError())
+                elif self._database is database and asyncio.current_task() not in _storing:
+                    # No inner call has taken over, and it is not the event loop that is ending.
+                    in_background(keep_trying()).add_done_callback(_log_if_lost)
+                raise
         return await _shielded(keep_trying())
 
     def _turn_to(self, source: object) -> Hashable:
@@ -254,4 +271,8 @@ async def _shielded(storing: Coroutine[Any, Any, R]) -> R:
 
 def _log_if_lost(task: asyncio.Task[Any]) -> None:
     if error := asyncio.CancelledError() if task.cancelled() else task.exception():
-        say(logging.ERROR, "failed call may not be stored", error_type=type(error).__name__)
+        _log_lost(error)
+
+
+def _log_lost(error: BaseException) -> None:
+    say(logging.ERROR, "failed call may not be stored", error_type=type(error).__name__)

@@ -4,6 +4,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, LiteralString, NamedTuple
 
+from rdq_runner.producers.detours import Detour, is_in_transaction
 from rdq_runner.producers.outage_errors import is_read_only
 from rdq_runner.producers.outages import FailedCall
 
@@ -26,6 +27,11 @@ class Statement(NamedTuple):
     call: FailedCall | None = None
     once_accepted: Mapping[str, Any] | None = None
 
+    @property
+    def wants_transaction(self) -> bool:
+        """Whether it should get its rows before it commits, also in autocommit."""
+        return bool(self.call and self.call.may_begin_transaction)
+
     def begin(self) -> "Statement":
         """Note that a try has got its connection, and return what it must send."""
         if self.call:
@@ -44,6 +50,11 @@ class Statement(NamedTuple):
         """Note that the transaction is the caller's."""
         if self.call:
             self.call.may_repeat = False
+
+    def spare_transaction(self, connection: object) -> None:
+        """Raise `Detour` if a cancelled call would commit its caller's unfinished work."""
+        if self.call and self.call.is_cancelled and is_in_transaction(connection):
+            raise Detour(connection)
 
     def needs_new_session(self, error: BaseException) -> bool:
         """Whether to close the connection, since it may stay read-only when new ones can write.

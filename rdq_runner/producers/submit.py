@@ -246,7 +246,8 @@ class Submission:
         error = json.loads(parameters["error"])
         error.pop("unless_running", None)
         again = {**parameters, "error": _written(error)}
-        return Statement(SUBMIT, parameters, self._pool_seconds, FailedCall(self.patience), again)
+        call = FailedCall(self.patience, is_cancelled=error.get("class") == "CANCELLED")
+        return Statement(SUBMIT, parameters, self._pool_seconds, call, again)
 
 
 def check_names(given: object, shape: Any) -> None:

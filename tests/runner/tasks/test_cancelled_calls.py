@@ -1,7 +1,8 @@
 """A cancelled call of a plain function is kept, and its cancellation still reaches the caller."""
 
 import asyncio
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, nullcontext
+from functools import partial
 from uuid import uuid4
 
 import anyio
@@ -9,6 +10,8 @@ import asyncpg
 import psycopg
 import pytest
 from psycopg.conninfo import conninfo_to_dict
+from sqlalchemy import text
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
 from rdq_runner import Handlers, Runner, Transient, call_id
 from rdq_runner.producers import cancelled_calls
@@ -55,25 +58,32 @@ async def times_out(call):
             await call
 
 
+def for_asyncpg(dsn):
+    return {"database" if k == "dbname" else k: v for k, v in conninfo_to_dict(dsn).items()}
+
+
+def engine_of(dsn):
+    connect = partial(asyncpg.connect, **for_asyncpg(dsn))
+    return create_async_engine("postgresql+asyncpg://", async_creator=connect, max_overflow=0)
+
+
 def finish(shop, database, db):
     shop.bank = "up"
     with Runner(database, queues=["q"], handlers=shop.handlers):
         wait_until(lambda: states(db) == [("SUCCEEDED", None)])
 
 
-@pytest.mark.parametrize("kind", ["string", "pool", "connection"])
+@pytest.mark.parametrize("kind", ["string", "pool", "engine", "engine.begin"])
 def test_each_call_that_times_out_is_kept_under_its_id(database, db, kind):
     async def main():
         async with AsyncExitStack() as stack:
             source = database
             if kind == "pool":
-                parameters = conninfo_to_dict(database)
-                parameters["database"] = parameters.pop("dbname")
-                pool = asyncpg.create_pool(**parameters, min_size=1, max_size=2)
+                pool = asyncpg.create_pool(**for_asyncpg(database), min_size=1, max_size=2)
                 source = await stack.enter_async_context(pool)
-            elif kind == "connection":
-                connection = await psycopg.AsyncConnection.connect(database)
-                source = await stack.enter_async_context(connection)
+            elif kind != "string":
+                stack.push_async_callback((engine := engine_of(database)).dispose)
+                source = engine if kind == "engine" else engine.begin
             shop = Shop(source)
             await asyncio.gather(*(times_out(shop.charge(order)) for order in range(10)))
         return shop.calls
@@ -82,6 +92,40 @@ def test_each_call_that_times_out_is_kept_under_its_id(database, db, kind):
     assert states(db) == KEPT * 10
     stored = "select task_id, (payload ->> 'order')::integer from rdq.payloads order by 2"
     assert db.execute(stored).fetchall() == calls
+
+
+@pytest.mark.parametrize("library", ["psycopg", "sqlalchemy"])
+@pytest.mark.parametrize("given", ["itself", "returned", "lent"])
+def test_the_callers_transaction_is_neither_committed_nor_ended(database, db, library, given):
+    async def main():
+        engine = engine_of(database)
+        if library == "psycopg":
+            own, sql = await psycopg.AsyncConnection.connect(database), str
+        else:
+            own, sql = AsyncSession(engine), text
+        sources = {"itself": own, "returned": lambda: own, "lent": lambda: nullcontext(own)}
+        async with own:
+            await own.execute(sql("select rdq.submit('q', 'half-done', 'x')"))
+            with anyio.move_on_after(0):
+                await Shop(sources[given]).charge(7)
+            assert states(db) == KEPT
+            await own.commit()
+        await engine.dispose()
+
+    asyncio.run(main())
+    assert states(db) == [("PENDING", None), *KEPT]
+
+
+def test_on_a_connection_of_asyncpg_a_refusal_aborts_no_transaction(database, db):
+    async def main():
+        own = await asyncpg.connect(**for_asyncpg(database))
+        async with own.transaction():
+            await times_out(Shop(own).charge.using(max_attempts=10**6)(7))
+            await times_out(Shop(own).charge(8))
+        await own.close()
+
+    asyncio.run(main())
+    assert states(db) == KEPT
 
 
 def test_a_redrive_repeats_the_call_with_its_id(database, db):
@@ -115,7 +159,7 @@ def test_it_is_kept_where_anyio_cancels_every_await(database, db):
     async def main():
         with pytest.raises(TimeoutError), anyio.fail_after(0):
             await Shop(database).charge(7)
-        await asyncio.to_thread(wait_until, lambda: states(db) == KEPT)
+        assert states(db) == KEPT
 
     asyncio.run(main())
 

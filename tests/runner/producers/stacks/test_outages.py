@@ -1,7 +1,7 @@
 """A failed call waits for a database that is away, but not for long, and is stored once."""
 
 import asyncio
-from contextlib import ExitStack, nullcontext
+from contextlib import ExitStack, contextmanager, nullcontext
 from functools import partial
 
 import psycopg
@@ -300,3 +300,52 @@ def test_calls_do_not_pile_up_behind_connects_that_hang(kind, network, db, tune)
 
     tune("PATIENCE_SECONDS", 0.5)
     run(story)
+
+
+def test_a_call_whose_request_times_out_in_its_first_try_is_still_stored(database, db):
+    async def connect():
+        has_begun.set()
+        await may_connect.wait()
+        return await psycopg.AsyncConnection.connect(database)
+
+    async def story():
+        call = asyncio.create_task(submit_async(connect, "q", "h", 1, error=ERROR))
+        await has_begun.wait()
+        call.cancel()
+        may_connect.set()
+        await until(lambda: stored(db))
+        assert call.cancelled()
+
+    has_begun, may_connect = asyncio.Event(), asyncio.Event()
+    run(story)
+    assert stored(db) == 1
+
+
+def test_a_call_that_fails_as_the_event_loop_ends_is_stored(database, db):
+    async def main():
+        return asyncio.create_task(submit_async(database, "q", "h", 1, error=ERROR))
+
+    asyncio.run(main())
+    wait_until(lambda: stored(db) == 1)
+
+
+def test_the_applications_only_connection_outlives_a_read_only_server(connect, db):
+    @contextmanager
+    def lend():
+        yield only
+
+    (only := connect()).execute("set default_transaction_read_only = on")
+    only.commit()
+    submit(lend, "q", "h", 1, error=ERROR)
+    assert (stored(db), only.closed) == (1, False)
+
+
+def test_a_pooler_that_refuses_transactions_gets_the_statement_alone(start_pooler, db):
+    async def story():
+        async with failing(dsn, "async asyncpg pool") as calls:
+            await calls()
+
+    dsn = start_pooler("statement", 1).dsn
+    submit(partial(psycopg.connect, dsn, autocommit=True), "q", "h", 1, error=ERROR)
+    run(story)
+    assert stored(db) == 2
