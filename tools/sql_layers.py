@@ -57,6 +57,7 @@ _NAMES: Final = "A filter can name a cause, and causes are found with filters."
 _INTAKE: Final = "A queue whose tasks go back to a broker is served by its intake, not by workers."
 _DESTINATION: Final = "A released column of this view says where a broker's letter is sent."
 _KEEPS_TRYING: Final = "A message about an incident says whether recovery keeps trying."
+_OVERRULES: Final = "A withdrawal must know whether a run may yet send cancelled letters."
 EXCEPTIONS: Final = {
     ("_read_cause", "_cause_members"): _NAMES,
     ("_read_cause", "_cause_names"): _NAMES,
@@ -74,6 +75,8 @@ EXCEPTIONS: Final = {
     ("known_redrive", "run"): "A server asks each node whether a request has started a run there.",
     ("_scheduled_ahead", "run"): "Only the run knows when it scheduled a task that it has sent.",
     ("_redriving_until", "run"): "A strict lane must know whether a run may yet send its letters.",
+    ("_overrules_until", "run"): _OVERRULES,
+    ("_overruled_until", "run"): _OVERRULES,
 }
 """The uses that may point upwards, as (user, used), each with its reason. None may write."""
 

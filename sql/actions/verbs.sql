@@ -162,16 +162,6 @@ begin
 end
 $$;
 
--- Returns up to when a redrive overrules withdrawals. It does so only for tasks that it has selected by their ids or as
--- CANCELLED, and not for those that it sends again or takes along, for which _unedited() has removed its start.
-create or replace function rdq._overrules_until(run rdq.run) returns timestamptz
-language sql immutable
-return case
-  when not isfinite(run.began_at) then '-infinity'
-  when run.is_listed or run.filter ? 'task_ids' or run.filter ->> 'dead_reason' = 'CANCELLED' then run.began_at
-  else '-infinity'
-end;
-
 -- Makes a run send letters as they are, whenever they died: to send them again, or if parked.
 create or replace function rdq._unedited(run rdq.run) returns rdq.run
 language sql stable

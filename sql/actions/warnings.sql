@@ -47,16 +47,16 @@ begin
           where t.dedupe_key is not null and (d.blocks and d.queue = coalesce(run.to_queue, d.queue)) is not true
             and rdq._is_key_held(coalesce(run.to_queue, d.queue), rdq._key_hash(t.dedupe_key))
         ), run.matched) as key_held,
-        least(stride * count(*) filter (
-          where t.dedupe_key is not null and exists (select from rdq.withdrawal)
-            and rdq._withdrawn_at(d.task_id, d.life) > rdq._overrules_until(run)
-        ), run.matched) as withdrawn
+        least(stride * count(*) filter (where t.withdrawn_at > rdq._overrules_until(run)), run.matched) as withdrawn,
+        least(stride * count(*) filter (where t.withdrawn_at <= rdq._overrules_until(run)), run.matched) as overruled
       from (
         select d.task_id, d.queue, d.life, d.blocks from rdq._letters_of(run, selection, task_ids) d
         where uuid_hash_extended(d.task_id, 0) % stride = 0 offset 0
       ) d
       cross join lateral (
-        select t.give_up_at, t.dedupe_key, rdq._span(t.give_up_at, t.run_at, t.created_at) as span
+        select t.give_up_at, t.dedupe_key, rdq._span(t.give_up_at, t.run_at, t.created_at) as span, case
+          when t.dedupe_key is not null and exists (select from rdq.withdrawal) then rdq._withdrawn_at(t.id, d.life)
+        end as withdrawn_at
         from rdq.task t
         where t.id = d.task_id
         limit 1
@@ -94,6 +94,7 @@ begin
         (c.same_version, null, 'died under code version %s, which is still the newest that was seen'),
         (s.key_held, about, '{has|have} a dedupe key that a live task has now: {it|they} will be skipped'),
         (s.withdrawn, about, '{was|were} withdrawn and will be skipped: to redrive {it|them}, select {it|them} by id'),
+        (s.overruled, about, '{was|were} withdrawn by {its|their} producer, and may run after a replacement'),
         (s.too_late, about,
           'had a deadline that has passed: {it|each} gets as much time again; check that a late result is still useful'),
         (s.short_span, about,

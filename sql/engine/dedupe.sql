@@ -146,7 +146,12 @@ begin
     select k.id
     from (
       select t.id, t.dedupe_key, q.queue, row_number() over (
-        partition by q.queue, t.dedupe_key order by coalesce(t.seq, rdq._seq_at(t.created_at)), t.id
+        partition by q.queue, t.dedupe_key
+        -- A withdrawn letter does not do the work of its replacement.
+        order by
+          exists (select from rdq.withdrawal)
+            and rdq._is_withdrawn(t.id, (select x.life from rdq.dead x where x.task_id = t.id)),
+          coalesce(t.seq, rdq._seq_at(t.created_at)), t.id
       ) as place
       from rdq.task t
       cross join lateral (select coalesce(to_queue collate "C", t.queue)) q (queue)

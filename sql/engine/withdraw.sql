@@ -95,7 +95,8 @@ begin
 end
 $$;
 
--- Returns the dead letters of a dedupe key, archived or not, except those that are cancelled and block no lane.
+-- Returns the dead letters of a dedupe key, archived or not. It leaves out those that are cancelled and block no lane,
+-- unless a redrive that is under way may have selected them.
 create or replace function rdq._letters_of_key(queue text, dedupe_key text) returns uuid[]
 language plpgsql stable
 set enable_seqscan = off
@@ -115,6 +116,17 @@ declare
   task record;
   letters uuid[] := '{}';
 begin
+  if isfinite(rdq._overruled_until(name)) then
+    -- Reads all of the key's entries in task_by_key.
+    return array(
+      select t.id
+      from rdq.task t
+      where hashtextextended(t.dedupe_key, 0) = hash and t.dedupe_key <> '' and t.queue = name and t.dedupe_key = key
+        and coalesce(
+          (select true from rdq.dead x where x.task_id = t.id), (select true from rdq.archived x where x.task_id = t.id)
+        )
+    );
+  end if;
   -- A zigzag join of the queue's letters (dead_to_withdraw, archived_to_withdraw) and the key's tasks (task_by_key).
   -- Each side skips to the other's next id, so any number of other keys' letters in a row cost one round, and so do
   -- the key's finished tasks. Comparing rows keeps the planner from walking a primary key instead.
@@ -221,8 +233,8 @@ begin
       select d.task_id, d.queue, d.life, 'PENDING' as status, null as reason, true as is_counted from unnest(tickets) d
       union all
       select x.task_id, x.queue, x.life, 'DEAD', x.reason, x.blocks is true from unnest(letters) x
-      -- Each withdrawal of its key finds a letter in doubt again.
-      where x.blocks or not rdq._is_withdrawn(x.task_id, x.life)
+      -- Each withdrawal of its key finds a letter in doubt again. It needs no second mark while its first holds.
+      where x.blocks or (rdq._withdrawn_at(x.task_id, x.life) > rdq._overruled_until(x.queue)) is not true
     ) t
   loop
     perform rdq._record_withdrawal(

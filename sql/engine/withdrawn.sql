@@ -72,6 +72,32 @@ begin
 end
 $$;
 
+-- Returns up to when a redrive overrules withdrawals. It does so only for tasks that it has selected by their ids or as
+-- CANCELLED, and not for those that it sends again or takes along, for which _unedited() has removed its start.
+create or replace function rdq._overrules_until(run rdq.run) returns timestamptz
+language sql immutable
+return case
+  when not isfinite(run.began_at) then '-infinity'
+  when run.is_listed or run.filter ? 'task_ids' or run.filter ->> 'dead_reason' = 'CANCELLED' then run.began_at
+  else '-infinity'
+end;
+
+-- Returns the latest _overrules_until() of the unfinished redrives that may send letters of a queue.
+create or replace function rdq._overruled_until(queue text) returns timestamptz
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  return (
+    select coalesce(max(rdq._overrules_until(r)), '-infinity')
+    from rdq.run r
+    where r.settled_at is null and r.verb = 'redrive' and r.state in ('RUNNING', 'PAUSED', 'HALTED')
+      and not r.is_recovery
+      and coalesce(r.filter ->> 'queue' = queue, rdq._permitted(queue, r.queues))
+  );
+end
+$$;
+
 -- Confines the open marks of a task to the life that has ended. The caller has its ticket, unless it has succeeded.
 create or replace function rdq._close_withdrawal(task_id uuid, life integer) returns void
 language plpgsql
