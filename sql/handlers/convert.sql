@@ -45,6 +45,9 @@ begin
   if its_type.typbasetype <> 0 then
     return rdq._as_input(value, its_type.typbasetype);
   elsif its_type.typelem <> 0 and shape = 'array' then
+    if not rdq._has_json_cast(its_type.typelem) then
+      return value;
+    end if;
     -- An array in an array is a further dimension.
     return pg_catalog.to_jsonb(array (
       select rdq._as_input(
@@ -66,6 +69,26 @@ begin
     return rdq._cast_back(value, type_id);
   end if;
   return value;
+end
+$$;
+
+-- Tells whether a type has a cast to json, or holds such a type in a domain, an array or a row.
+create or replace function rdq._has_json_cast(type_id oid) returns boolean
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  if rdq._is_built_in(type_id) then
+    return false;
+  end if;
+  return (
+    select exists (select from pg_cast c where c.castsource = t.oid and c.casttarget = 'json'::regtype)
+      or rdq._has_json_cast(t.typbasetype) or rdq._has_json_cast(t.typelem) or exists (
+        select from pg_attribute a where a.attrelid = t.typrelid and a.attnum > 0 and rdq._has_json_cast(a.atttypid)
+      )
+    from pg_type t
+    where t.oid = type_id
+  );
 end
 $$;
 

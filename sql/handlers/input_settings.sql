@@ -51,3 +51,17 @@ exception when others then
   );
 end
 $$;
+
+-- Discards the session's plans, unless they were made with these input settings; '' stands for the session's own. A
+-- plan keeps the values of its literals, so '09:00' would stay in the time zone of an earlier task.
+create or replace function rdq._plan_with(settings text) returns void
+language plpgsql
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  if coalesce(current_setting('rdq.planned_with', true), '') <> settings then
+    discard plans;
+    perform set_config('rdq.planned_with', settings, false);
+  end if;
+end
+$$;

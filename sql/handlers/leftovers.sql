@@ -61,8 +61,8 @@ begin
         select from pg_depend i where (i.classid, i.objid, i.objsubid, i.deptype) = (d.classid, d.objid, 0, 'i')
       )
   loop
-    if leftover.classid = 'pg_type'::regclass then
-      -- PostgreSQL would keep the handler's plans, which name the dropped type by its oid.
+    if leftover.classid in ('pg_type'::regclass, 'pg_class'::regclass) then
+      -- PostgreSQL would keep the handler's plans, which name the dropped type or row type by its oid.
       discard plans;
     end if;
     named := pg_identify_object(leftover.classid, leftover.objid, 0);

@@ -83,6 +83,8 @@ language plpgsql
 as $$
 declare
   task constant record := rdq._task_to_rehearse(task_id, patch);
+  callers_input constant jsonb := rdq._input_headers();
+  has_other_input boolean;
 begin
   if task.payload is null then
     outcome := 'REDACTED';
@@ -93,6 +95,11 @@ begin
     outcome := 'FAILS';
     return;
   end if;
+  -- For the reason that _plan_with() gives.
+  has_other_input := rdq._input_headers() <> callers_input;
+  if has_other_input then
+    discard plans;
+  end if;
   -- This changes nothing. But a rollback restores which constraints are deferred only if its own block has said "set constraints".
   set constraints rdq.task_pkey immediate;
   select a.outcome, a.failure into outcome, failure
@@ -100,7 +107,9 @@ begin
   -- Undoes the handler's work and settings, and frees its locks. Variables keep their values.
   raise sqlstate 'RDUND';
 exception when sqlstate 'RDUND' then
-  null;
+  if has_other_input then
+    discard plans;
+  end if;
 end
 $$;
 

@@ -38,7 +38,7 @@ begin
   end;
   commit;
   caller_holds_locks := rdq._holds_advisory_lock();
-  perform rdq.policies(queues), rdq._check_handlers(handlers), rdq._check_work(span);
+  perform rdq.policies(queues), rdq._check_handlers(handlers), rdq._check_work(span), rdq._plan_with('');
   settings := rdq._session_settings();
   -- So the first task gets what all others get.
   perform rdq._restore_settings(settings);
@@ -79,7 +79,7 @@ begin
     exit when failure ->> 'type' = 'sql.57014';
   end loop;
 
-  perform rdq.runner_gone(runner);
+  perform rdq.runner_gone(runner), rdq._plan_with('');
   commit;
   perform rdq._pass_on_cancel(failure);
 end
@@ -110,6 +110,9 @@ declare
   task record;
   callers_objects constant oid[] := rdq._temporary_objects();
   callers_commands text[];
+  callers_input jsonb;
+  -- The task's input settings, if they are not the caller's.
+  other_input text := '';
   attempt record;
   is_stale boolean;
 begin
@@ -128,7 +131,13 @@ begin
     return;
   end if;
   callers_commands := rdq._closing_commands();
-  failure := rdq._set_input_settings(task.headers ->> 'rdq_settings');
+  failure := null;
+  if task.headers ? 'rdq_settings' then
+    callers_input := rdq._input_headers();
+    failure := rdq._set_input_settings(task.headers ->> 'rdq_settings');
+    other_input := coalesce(nullif(rdq._input_headers(), callers_input)::text, '');
+  end if;
+  perform rdq._plan_with(other_input);
   if failure is null then
     attempt := rdq._call_handler(
       handlers, handler, task.payload, task.task_id, is_event => task.headers ? 'rdq.event',
@@ -146,6 +155,8 @@ begin
   perform pg_catalog.set_config('role', settings ->> 'role', false);
   -- An open cursor would keep its table from being dropped.
   perform rdq._restore_settings(settings), rdq._close_others(callers_commands), rdq._drop_temporary(callers_objects);
+  -- The reset has cleared what _plan_with() noted. The tasks of one import should not each be planned anew.
+  perform pg_catalog.set_config('rdq.planned_with', other_input, false) where other_input <> '';
 
   if outcome = 'SUCCEEDS' then
     is_stale := not rdq.complete(task.task_id, task.claim_token);

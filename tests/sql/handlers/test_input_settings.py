@@ -155,3 +155,18 @@ def test_a_row_with_money_is_read_in_the_locale_of_its_writer(db, connect, jobs)
     db.execute(WORK)
 
     assert column(db, "select note from jobs.ledger order by id") == ["POSIX"] * 4 + ["C"]
+
+
+def test_no_plan_carries_a_literal_into_another_time_zone(db, queue, guard):
+    db.execute("""
+        create function jobs.noon() returns void language plpgsql as $$ begin
+          raise '%', extract(hour from timestamptz '2022-01-01 12:00' at time zone 'UTC');
+        end $$""")
+    hours = {"UTC": "12", "Asia/Tokyo": "3", "America/New_York": "17"}
+    zones = ["UTC", "Asia/Tokyo", "Asia/Tokyo", "America/New_York", "UTC", "Asia/Tokyo"]
+    tasks = [submit(db, json.dumps({"timezone": zone}), "noon") for zone in zones]
+
+    db.execute(WORK)
+
+    assert [messages(queue, task) for task in tasks] == [[hours[zone]] for zone in zones]
+    assert [value(db, REHEARSE, task) for task in tasks] == [hours[zone] for zone in zones]

@@ -143,3 +143,11 @@ def test_the_caller_of_a_guard_can_read_what_its_calls_have_left(db):
     assert column(db, GUARD, TASKS) == [None] * TASKS
 
     assert column(db, "table seen") == [1, 2, 3]
+
+
+def test_each_task_can_use_the_row_type_of_its_temporary_table(db):
+    define(db, f"{SCRATCH} perform from jsonb_populate_recordset(null::scratch, '[{{}}]');")
+
+    work(db, db)
+
+    assert_all_done(db)

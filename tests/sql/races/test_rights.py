@@ -297,6 +297,7 @@ HARMLESS: Mapping[str, str] = {
     "_arguments_as_input": "select rdq._arguments_as_input(0, '{}')",
     "_as_input": "select rdq._as_input('1', 23)",
     "_hstore_text": "select rdq._hstore_text('{}')",
+    "_has_json_cast": "select rdq._has_json_cast(23)",
     "_cast_back": "select rdq._cast_back('1', 'int')",
     "_convert": "select rdq._convert('1', 23, -1)",
     "_is_convertible": "select rdq._is_convertible('1', 23, -1)",
