@@ -52,9 +52,11 @@ language sql stable
 as $$
   select distinct on (r.rolname)
     'warning', 'role ' || rdq._one_line(r.rolname),
-    format('it may execute rdq.%s, which refuses it, because it lacks the capability %s', p.proname, c.capability),
-    format('select rdq.grant_access(%L, %L);  -- if it %s; else give it what it needs, or revoke its grants',
-      r.rolname, c.capability, c.purpose)
+    format(
+      'it may execute rdq.%s, but lacks the capability %s, which it needs if it %s. Otherwise give it the one for its '
+      'own work (producer, worker, viewer or operator), or revoke its grants', p.proname, c.capability, c.purpose
+    ),
+    format('select rdq.grant_access(%L, %L);  -- only if it %s', r.rolname, c.capability, c.purpose)
   from pg_roles r
   cross join (values
     (1, 'server', 'is the login of rdq-server', '{authenticate,end_session,session_has_ended}'::name[]),
@@ -66,7 +68,10 @@ as $$
   where not pg_has_role(r.oid, p.proowner, 'usage') and has_schema_privilege(r.oid, p.pronamespace, 'usage')
     and has_function_privilege(r.oid, p.oid, 'execute') and not has_function_privilege('public', p.oid, 'execute')
     -- A group may hold the grants, and its members the capabilities.
-    and (r.rolcanlogin or not exists (select from pg_auth_members m where m.roleid = r.oid and not m.admin_option))
+    and (r.rolcanlogin or not exists (
+      select from pg_auth_members m
+      where m.roleid = r.oid and not m.admin_option and pg_has_role(m.member, r.oid, 'usage')
+    ))
     and not exists (select from rdq._granted(r.rolname, c.capability))
     -- A grant on all functions does not tell what a role is for. So any capability will do, except for a server.
     and (

@@ -39,12 +39,14 @@ def test_the_advice_of_an_upgrade_lets_a_server_in_again(new_role, bare, release
 
 def test_the_capability_fits_the_grants_and_a_role_that_works_is_left_alone(new_role, installed):
     reporter, watcher, group, member, application, login = (new_role() for _ in range(6))
+    assumer = new_role()
     granted = {reporter: "function rdq.complete", watcher: "function rdq.doctor"}
     for role in (reporter, watcher, group, application, login):
         execute(installed, GRANTS.format(role, granted.get(role, ALL)))
     execute(
         as_superuser(installed),
         f"""grant {group} to {member}; grant {application} to {login}; alter role {login} login;
+        alter role {assumer} noinherit; grant {reporter} to {assumer};
         select rdq.grant_access('{member}', 'worker');
         select rdq.grant_access('{application}', 'producer');
         select rdq.create_token('{application}')""",
