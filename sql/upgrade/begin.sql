@@ -84,7 +84,11 @@ declare
     when loads_functions and to_regclass('rdq.trip_by_offset') is null then '{attempt,dedupe,gate,redriven,source,trip}'
     when loads_functions and to_regclass('rdq.trip_silent') is null then '{dedupe,trip}'
   end::name[] || case
-    when loads_functions and to_regclass('rdq.lease_by_place') is null then '{archived,dead,lease,source,task}'
+    when loads_functions and to_regclass('rdq.lease_by_place') is null then '{source}'
+  end::name[];
+  -- These only gain indexes, so they stay open to readers. Otherwise calls would wait for one while they hold another.
+  indexed constant name[] := case
+    when loads_functions and to_regclass('rdq.lease_by_place') is null then '{archived,dead,lease,task}'
   end::name[];
   timeout constant interval := current_setting('lock_timeout');
   last_deadline constant timestamptz := clock_timestamp() + 12 * timeout;
@@ -96,7 +100,7 @@ declare
   command text;
 begin
   select
-    'lock table ' || string_agg(l.relation, ', ') filter (where l.mode = 'access exclusive')
+    'lock table ' || string_agg(l.relation, ', ') filter (where l.mode in ('access exclusive', 'share'))
       || ' in share update exclusive mode',
     -- LOCK on a view would lock its tables too.
     array_agg(case l.mode
@@ -115,6 +119,7 @@ begin
           and current_setting('rdq.version_before') like '0.2.0%' then 'exclusive'
         -- A redrive of 0.4.0 would take a wait for the keys for a key that is held. It locks its dead letter before that.
         when c.relname = 'dead' and 'dedupe' = any (tables) and to_regclass('rdq.dedupe_with_suffix') is null then 'exclusive'
+        when c.relname = any (indexed) then 'share'
         when c.relname = 'access' then 'share update exclusive'  -- the mutex of grants, which change the same catalogue rows
         when c.relname in ('redrive_run', 'purge_run') and loads_functions then 'exclusive'  -- adopt.sql moves their rows
         when c.relkind = 'v' and loads_functions then 'view'
