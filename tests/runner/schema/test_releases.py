@@ -142,6 +142,8 @@ def acting_as(role, dsn, query):
 def test_an_upgrade_waits_for_no_table_that_it_leaves_as_it_is(old, tables, upgrade):
     with psycopg.connect(old) as writer:
         writer.execute(f"lock table {tables} in row exclusive mode")
+        # It waits for those who write the tables that it indexes, but not for their readers.
+        writer.execute("lock table rdq.dead, rdq.lease, rdq.task in access share mode")
         upgrade(old)
     assert execute(old, "select rdq.version()") == [(NEEDED_SCHEMA,)]
 
