@@ -6,6 +6,7 @@ import (
 	"database/sql/driver"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"weak"
 
 	"github.com/jackc/pgx/v5"
@@ -23,9 +24,10 @@ type storePool interface {
 	borrow(ctx context.Context) (borrowed, error)
 }
 
-// borrowed must be called once. It runs work in a transaction, and gives its connection back. If the
-// database is away it closes the connection, because a session may stay read-only for ever.
-type borrowed func(ctx context.Context, work func(query) error) error
+// borrowed must be called once. It runs work, and gives its connection back. If the database is away
+// it closes the connection, because a session may stay read-only for ever. It does not roll back
+// first: a pooler ends the server's session only if its client leaves in a transaction.
+type borrowed func(ctx context.Context, autocommit bool, work func(query) error) error
 
 type pgxPool struct{ *pgxpool.Pool }
 
@@ -41,14 +43,16 @@ func (p pgxPool) borrow(ctx context.Context) (borrowed, error) {
 	if err != nil {
 		return nil, err
 	}
-	return func(ctx context.Context, work func(query) error) error {
+	return func(ctx context.Context, autocommit bool, work func(query) error) error {
 		defer conn.Release()
-		tx, err := conn.Begin(ctx)
-		if err == nil {
+		var tx pgx.Tx
+		if autocommit {
+			err = work(viaPgx(conn))
+		} else if tx, err = conn.Begin(ctx); err == nil {
+			defer tx.Rollback(ctx)
 			if err = work(viaPgx(tx)); err == nil {
 				err = tx.Commit(ctx)
 			}
-			tx.Rollback(ctx)
 		}
 		if isOutage(err) {
 			conn.Conn().Close(ctx)
@@ -77,28 +81,41 @@ func (p sqlPool) borrow(ctx context.Context) (borrowed, error) {
 		free()
 		return nil, err
 	}
-	return func(ctx context.Context, work func(query) error) error {
+	return func(ctx context.Context, autocommit bool, work func(query) error) error {
 		defer free()
 		defer conn.Close()
-		tx, err := conn.BeginTx(ctx, nil)
-		if err == nil {
+		var tx *sql.Tx
+		if autocommit {
+			err = work(viaSQL(conn))
+		} else if tx, err = conn.BeginTx(ctx, nil); err == nil {
+			defer tx.Rollback()
 			if err = work(viaSQL(tx)); err == nil {
 				err = tx.Commit()
 			}
-			tx.Rollback()
 		}
 		// Once ctx has ended, database/sql itself may be closing the connection.
 		if isOutage(err) && ctx.Err() == nil {
-			conn.Raw(func(raw any) error {
-				// stdlib.OpenDBFromPool would only give the session back to the pool beneath.
-				if wrapper, ok := raw.(interface{ Conn() *pgx.Conn }); ok {
-					wrapper.Conn().Close(ctx)
-				}
-				return driver.ErrBadConn
-			})
+			discard(ctx, conn, tx)
 		}
 		return typed(err)
 	}, nil
+}
+
+// discard closes a connection for good. Its transaction may be nil.
+func discard(ctx context.Context, conn *sql.Conn, tx *sql.Tx) {
+	conn.Raw(func(raw any) error {
+		// stdlib.OpenDBFromPool would only give the session back to the pool beneath.
+		if wrapper, ok := raw.(interface{ Conn() *pgx.Conn }); ok {
+			wrapper.Conn().Close(ctx)
+		}
+		return nil
+	})
+	// database/sql closes nothing while a Tx is open, so other drivers leave in a new transaction.
+	// PgBouncer gives that the session which was used last.
+	if tx != nil && tx.Rollback() == nil {
+		conn.ExecContext(ctx, "begin")
+	}
+	conn.Raw(func(any) error { return driver.ErrBadConn })
 }
 
 func (p sqlPool) takeSlot(ctx context.Context) (free func(), err error) {
@@ -118,6 +135,8 @@ func (p sqlPool) takeSlot(ctx context.Context) (free func(), err error) {
 type poolState struct {
 	patience storePatience
 	slots    chan struct{} // a semaphore, for a pool without a limit
+
+	refusesTransactions atomic.Bool
 }
 
 // poolStates maps the weak pointer of a pool to its *poolState.

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"regexp"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -33,6 +34,9 @@ const (
 	noConnection = "the pool gave no connection"
 	noAnswer     = "the database is slow, or an open transaction has the task's id or dedupe key"
 )
+
+// With this PgBouncer ends the connection that begins a transaction, if its pool_mode is statement.
+const noTransactions = "transaction blocks not allowed"
 
 var errGaveUp = errors.New("rdq: gave up storing the failed call")
 
@@ -74,14 +78,21 @@ func store(ctx context.Context, pool storePool, isLimited bool, submit func(cont
 func (s storing) try(ctx context.Context) error {
 	start := time.Now()
 	limit := s.patience.beginTry(start)
+	refuses, mayRefuse := &s.pool.state().refusesTransactions, false
 	for stale, _ := s.pool.usage(); ; stale-- {
 		conn, err := s.borrow(ctx, start, limit)
 		if err != nil {
 			return err
 		}
-		if err = s.commit(ctx, conn, start); !isOutage(err) || stale == 0 {
+		autocommit := refuses.Load() || mayRefuse
+		err = s.commit(ctx, conn, autocommit, start)
+		if !autocommit && isOutage(err) && strings.Contains(err.Error(), noTransactions) {
+			refuses.Store(true)
+		} else if !isOutage(err) || stale <= 0 {
 			return err
 		}
+		// lib/pq does not tell why a connection was ended.
+		mayRefuse = errors.Is(err, driver.ErrBadConn)
 	}
 }
 
@@ -115,16 +126,18 @@ func (s storing) borrow(ctx context.Context, start time.Time, limit time.Duratio
 	return conn, err
 }
 
-func (s storing) commit(ctx context.Context, conn borrowed, start time.Time) error {
+func (s storing) commit(ctx context.Context, conn borrowed, autocommit bool, start time.Time) error {
 	idle := longIdleLimit
 	if s.isLimited {
 		limited, cancel := context.WithTimeout(ctx, max(shortLimit, time.Until(s.patience.deadline(start, storeLimit))))
 		defer cancel()
 		ctx, idle = limited, idleLimit
 	}
-	err := conn(ctx, func(db query) error {
-		if err := db(ctx, nil, limitIdleSQL, idle); err != nil {
-			return err
+	err := conn(ctx, autocommit, func(db query) error {
+		if !autocommit {
+			if err := db(ctx, nil, limitIdleSQL, idle); err != nil {
+				return err
+			}
 		}
 		return s.submit(ctx, db)
 	})

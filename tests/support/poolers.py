@@ -88,6 +88,11 @@ class Pooler:
             names = [column.name for column in cursor.description or ()]
             return [dict(zip(names, row, strict=True)) for row in cursor]
 
+    def set(self, name: str, value: str) -> None:
+        """Change one of its settings."""
+        with psycopg.connect(self._admin, autocommit=True) as console:
+            console.execute(f"set {name} = '{value}'".encode())
+
     def freeze(self) -> None:
         """Answer nobody from now on, and end no connection."""
         self._process.send_signal(signal.SIGSTOP)

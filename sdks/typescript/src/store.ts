@@ -35,6 +35,10 @@ const NETWORK_CODES =
 const NETWORK_MESSAGES = /Connection terminated|encountered a connection error|timeout exceeded when trying to connect/;
 /** PgBouncer has the one SQLSTATE 08P01 for these and for an outage. */
 const WRONG_LOGIN = /authentication failed|no such (database|user)|does not exist/;
+/** With this PgBouncer ends the connection that begins a transaction, if its pool_mode is statement. */
+const NO_TRANSACTIONS = "transaction blocks not allowed";
+
+const withoutTransactions = new WeakSet<pg.Pool>();
 
 /** The submit of failed calls. */
 export interface Storing<T> {
@@ -69,10 +73,12 @@ async function tryOn<T>(pool: pg.Pool, call: Storing<T>): Promise<T> {
   const limit = call.patience.beginTry(start);
   for (let stale = pool.idleCount; ; stale--) {
     const client = await (call.isLimited ? borrow(pool, call, start, limit) : pool.connect());
+    const autocommit = withoutTransactions.has(pool);
     try {
-      return await commit(client, call, start);
+      return await commit(client, call, autocommit, start);
     } catch (error) {
-      if (!isOutage(error) || stale === 0) throw error;
+      if (!autocommit && String(error).includes(NO_TRANSACTIONS)) withoutTransactions.add(pool);
+      else if (!isOutage(error) || stale <= 0) throw error;
     }
   }
 }
@@ -90,8 +96,9 @@ async function borrow(pool: pg.Pool, { patience, callError }: Storing<unknown>, 
   });
 }
 
-/** Submits in a transaction, so that a submit which ends after the limit stores nothing. */
-async function commit<T>(client: pg.PoolClient, { patience, isLimited, callError, submit }: Storing<T>, start: number) {
+/** Submits in a transaction if it may, so that a submit which ends after the limit stores nothing. */
+async function commit<T>(client: pg.PoolClient, call: Storing<T>, autocommit: boolean, start: number) {
+  const { patience, isLimited, callError, submit } = call;
   const end = Math.max(performance.now() + SHORT_LIMIT_MS, patience.deadline(start, STORE_LIMIT_MS));
   const deadline = () => end;
   const step = <R>(answer: Promise<R>, why: string) =>
@@ -99,9 +106,9 @@ async function commit<T>(client: pg.PoolClient, { patience, isLimited, callError
   // Without a listener, a lost connection would end the process.
   client.on("error", ignore);
   try {
-    await step(client.query(isLimited ? BEGIN_LIMITED : BEGIN), NO_ANSWER);
-    const result = await step(submit(client), NO_ANSWER);
-    await step(client.query("commit"), NO_COMMIT);
+    if (!autocommit) await step(client.query(isLimited ? BEGIN_LIMITED : BEGIN), NO_ANSWER);
+    const result = await step(submit(client), autocommit ? NO_COMMIT : NO_ANSWER);
+    if (!autocommit) await step(client.query("commit"), NO_COMMIT);
     client.off("error", ignore).release();
     return result;
   } catch (error) {

@@ -37,6 +37,11 @@ final class Outages {
     return isClosed || OUTAGE_STATES.matcher(state).matches() && !WRONG_LOGIN.matcher(String.valueOf(error.getMessage())).find();
   }
 
+  /** Tells whether PgBouncer has ended the connection for beginning a transaction, as its statement mode does. */
+  static boolean refusesTransactions(SQLException error) {
+    return String.valueOf(error.getMessage()).contains("transaction blocks not allowed");
+  }
+
   /** A wait for a connection that has used up its time. */
   static final class GaveUp extends SQLTransientConnectionException {
     private static final long serialVersionUID = 1;

@@ -11,13 +11,17 @@ import java.sql.SQLException;
 import java.sql.SQLFeatureNotSupportedException;
 import java.sql.SQLTimeoutException;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.List;
+import java.util.Set;
+import java.util.WeakHashMap;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import javax.sql.DataSource;
 import org.slf4j.LoggerFactory;
 import rdq.internal.Borrowed;
 import rdq.internal.Sql;
+import rdq.internal.StorePatience;
 
 /** Commits the submit of failed calls, and repeats it while the database is away and the patience lasts. */
 final class Store {
@@ -33,6 +37,9 @@ final class Store {
   private static final String IDLE_LIMIT = "5s";
   /** For a submit, because it counts the time in which a large batch is sent. */
   private static final String LONG_IDLE_LIMIT = "1min";
+  /** The pools behind a pooler in statement mode. Each is known by its patience, which all its wrappers share. */
+  private static final Set<StorePatience> WITHOUT_TRANSACTIONS =
+      Collections.synchronizedSet(Collections.newSetFromMap(new WeakHashMap<>()));
 
   private final DataSource source;
   private final StorePool pool;
@@ -71,18 +78,21 @@ final class Store {
     long limit = pool.patience.beginTry(start);
     for (int stale = pool.idle(); ; stale--) {
       Borrowed borrowed = new PoolWait(pool, isLimited, start, limit).borrow(source);
+      boolean autoCommit = WITHOUT_TRANSACTIONS.contains(pool.patience);
       try (borrowed) {
-        commit(borrowed, start);
+        commit(borrowed, autoCommit, start);
         return;
       } catch (SQLException e) {
-        if (!isOutage(e) || stale == 0) {
+        if (!autoCommit && Outages.refusesTransactions(e)) {
+          WITHOUT_TRANSACTIONS.add(pool.patience);
+        } else if (!isOutage(e) || stale <= 0) {
           throw e;
         }
       }
     }
   }
 
-  private void commit(Borrowed borrowed, long start) throws SQLException {
+  private void commit(Borrowed borrowed, boolean autoCommit, long start) throws SQLException {
     long end = Math.max(now() + SHORT_LIMIT_MS, pool.patience.deadline(start, STORE_LIMIT_MS));
     // Rounded up, and never zero, which JDBC takes for no limit.
     int seconds = (int) TimeUnit.MILLISECONDS.toSeconds(Math.max(0, end - now() - 1)) + 1;
@@ -91,9 +101,15 @@ final class Store {
       if (isLimited) {
         limitNetwork(borrowed, seconds + CANCEL_SECONDS);
       }
-      begin(borrowed);
+      if (autoCommit) {
+        borrowed.setAutoCommit(true);
+      } else {
+        begin(borrowed);
+      }
       note(submit.run(connection, isLimited ? seconds : Sql.NO_TIMEOUT));
-      Sql.commit(connection);
+      if (!autoCommit) {
+        Sql.commit(connection);
+      }
       pool.patience.committed(now());
     } catch (SQLException e) {
       if (isOutage(e)) {
