@@ -94,7 +94,11 @@ begin
       mark.bottom_at := moment;
     end if;
     -- One statement, so that it sees a task that moves between a ticket and a lease. Without settled_at no mark rises.
-    select o.*, (select p.place from rdq._oldest_place(name, mark.due_from) p where settled_at is not null) as place
+    select o.*, (
+      select p.place
+      from rdq._oldest_place(name, case when mark.bottom_at <> moment then least(mark.due_from, moment) end) p
+      where settled_at is not null
+    ) as place
     into oldest
     from rdq._oldest(name, case when mark.bottom_at <> moment then mark end) o;
     if oldest.laned_at < mark.laned_from then

@@ -7,7 +7,7 @@
 -- These are the only tickets that are written into the past. No low-water mark hides them, and that needs no lock: a
 -- search for the mark sees either the ticket or the lease of a task, and stays _just_before() both.
 
--- Returns the lease.seq of a task that is claimed ahead; 0 for -infinity.
+-- Returns the lease.seq of a task that is claimed ahead; 0 for -infinity and null.
 create or replace function rdq._place_as_seq(due_at timestamptz) returns bigint
 language sql stable
 return (extract(epoch from greatest(due_at, 'epoch')) * 1000000)::bigint;
@@ -51,7 +51,8 @@ begin
 end
 $$;
 
--- Returns the earliest place that a lease of a queue keeps, from a low-water mark on; no row if there is none.
+-- Returns the earliest place that a lease of a queue keeps, from a low-water mark on unless that is null. No row if
+-- there is none.
 create or replace function rdq._oldest_place(queue text, due_from timestamptz) returns table (place timestamptz)
 language sql stable
 -- Inlined. Reads one entry of lease_by_place.

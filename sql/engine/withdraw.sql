@@ -45,7 +45,7 @@ end
 $$;
 
 comment on function rdq.withdraw(text, text) is
-'Takes back the tasks of a `dedupe_key`, so that no attempt of them is claimed after your commit. It works in the
+'Takes back the tasks of a `dedupe_key`. No attempt of them is claimed after your commit. It works in the
 caller''s transaction. To move or replace a task, withdraw it and submit another in the same transaction.
 
 A waiting task that has never run is deleted. Any other that has not succeeded becomes a dead letter with the reason

@@ -25,7 +25,7 @@ end;
 create procedure pg_temp.refill()
 language sql
 as $$
-  select rdq.cancel_where('q');
+  select rdq.start_run('cancel', '{"queue": "q"}');
   select rdq.submit('q', 'h', n::text) from generate_series(1, 5) n;
   select pg_temp.pass('1 hour');
 $$;

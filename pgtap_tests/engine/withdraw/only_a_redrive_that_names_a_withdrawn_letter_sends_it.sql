@@ -19,7 +19,7 @@ rollback to withdrawn;
 select rdq.start_run('redrive', jsonb_build_object('task_ids', array[:'id']));
 select is(pg_temp.started(), 'monday', 'so does a filter with its id');
 rollback to withdrawn;
-select rdq.redrive_many(array[:'id'::uuid]);
+select rdq.start_run('redrive', task_ids => array[:'id'::uuid]);
 select is(pg_temp.started(), 'monday', 'and a list of ids');
 rollback to withdrawn;
 select rdq.redrive(:'id');

@@ -206,7 +206,7 @@ def test_a_long_attempt_holds_no_mark_down_and_still_returns_to_the_front(first)
 def notices_of_a_cancel(session, listener):
     """Cancel all tasks, and return what is heard on the channels for tasks that wait."""
     listener.execute("listen rdq_cancel; listen rdq_pause; listen the_end")
-    session.execute("select rdq.cancel_where('q')")
+    session.execute("""select rdq.start_run('cancel', '{"queue": "q"}')""")
     session.execute("notify the_end")
     with closing(listener.notifies(timeout=60)) as notices:
         return [*takewhile(lambda notice: notice.channel != "the_end", notices)]
