@@ -37,6 +37,10 @@ class Site:
         self.value("select rdq.grant_access(%s, 'server')", self.login)
         self.login_dsn = make_conninfo(dsn, user=self.login, password=PASSWORD)
 
+    def reconnect(self) -> None:
+        self.db.close()
+        self.db = psycopg.connect(self.dsn, autocommit=True)
+
     def value(self, query: str, *arguments: object) -> Any:
         """Return the first value of a query."""
         return self.db.execute(query, arguments or None).fetchall()[0][0]

@@ -33,6 +33,7 @@ class Http(Way):
         # One server serves all rows, so they use its database.
         api = request.getfixturevalue("api")
         super().__init__(request, api.site.dsn, partner_url)
+        api.site.reconnect()  # an earlier row may have ended every session
         self.queue = api.site.queue()
         self.client = api.client("producer", "worker")
 

@@ -89,7 +89,7 @@ class JobQueue(Way):
                 wait_until((self.folder / "finished").exists, PATIENCE)
             finally:
                 worker.terminate()
-        with psycopg.connect(self.dsn) as db:
+        with psycopg.connect(self.request.getfixturevalue("database")) as db:
             payloads = db.execute("select payload from rdq.task").fetchall()
         told = {json.loads(payload)["kwargs"]["order"]: STORED for (payload,) in payloads}
         told |= {int(file.name.removeprefix("done-")): DONE for file in self.folder.glob("done-*")}
@@ -107,7 +107,8 @@ class Celery(JobQueue):
     call_id = "charge.request.id"
     command = "celery --app jobs worker --pool solo --without-mingle --without-gossip"
     declarations = """
-import celery
+import celery, rdq_brokers.celery_store
+rdq_brokers.celery_store.check = lambda app: None  # its connection at the start is no call's
 app = celery.Celery(broker=URL, task_cls="rdq_brokers.celery:Task")
 charge, finish = app.task(charge), app.task(finish)
 """
