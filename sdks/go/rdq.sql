@@ -28,7 +28,7 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.23', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.24', 'dev', '-1.') || '.0', '.')::integer[]
   then
     set local rdq.upgrade_tables = '{}';
     set local rdq.upgrade_functions = on;
@@ -117,6 +117,12 @@ declare
     when loads_functions and to_regclass('rdq.trip_unread') is null then '{attempt,dead,dedupe,gate,redriven,source,trip}'
     when loads_functions and to_regclass('rdq.trip_by_offset') is null then '{attempt,dedupe,gate,redriven,source,trip}'
     when loads_functions and to_regclass('rdq.trip_silent') is null then '{dedupe,trip}'
+  end::name[] || case
+    when loads_functions and to_regclass('rdq.lease_by_place') is null then '{source}'
+  end::name[];
+  -- These only gain indexes, so they stay open to readers. Otherwise calls would wait for one while they hold another.
+  indexed constant name[] := case
+    when loads_functions and to_regclass('rdq.lease_by_place') is null then '{archived,dead,lease,task}'
   end::name[];
   timeout constant interval := current_setting('lock_timeout');
   last_deadline constant timestamptz := clock_timestamp() + 12 * timeout;
@@ -128,7 +134,7 @@ declare
   command text;
 begin
   select
-    'lock table ' || string_agg(l.relation, ', ') filter (where l.mode = 'access exclusive')
+    'lock table ' || string_agg(l.relation, ', ') filter (where l.mode in ('access exclusive', 'share'))
       || ' in share update exclusive mode',
     -- LOCK on a view would lock its tables too.
     array_agg(case l.mode
@@ -147,6 +153,7 @@ begin
           and current_setting('rdq.version_before') like '0.2.0%' then 'exclusive'
         -- A redrive of 0.4.0 would take a wait for the keys for a key that is held. It locks its dead letter before that.
         when c.relname = 'dead' and 'dedupe' = any (tables) and to_regclass('rdq.dedupe_with_suffix') is null then 'exclusive'
+        when c.relname = any (indexed) then 'share'
         when c.relname = 'access' then 'share update exclusive'  -- the mutex of grants, which change the same catalogue rows
         when c.relname in ('redrive_run', 'purge_run') and loads_functions then 'exclusive'  -- adopt.sql moves their rows
         when c.relkind = 'v' and loads_functions then 'view'
@@ -1586,6 +1593,30 @@ create index if not exists trip_presumed on rdq.trip (queue, (locator -> 'offset
 create index if not exists trip_returned on rdq.trip (queue, destination, claimed_at) where marked is not null;
 create index if not exists trip_silent on rdq.trip (queue, destination, claimed_at) where marked is null and has_successor is null;
 $rdq_files$; end if;
+    if to_regclass('rdq.lease_by_place') is null then execute $rdq_files$-- The marks of withdrawn tasks: see sql/engine/withdrawn.sql.
+create table if not exists rdq.withdrawal (
+  task_id uuid not null,
+  id uuid not null default gen_random_uuid(),
+  created_at timestamptz not null,
+  at timestamptz not null,
+  life integer,
+  primary key (task_id, id)
+);
+create index if not exists withdrawal_open on rdq.withdrawal (at) where life is null;
+
+-- The dead letters of a dedupe key: see _letters_of_key().
+create index if not exists archived_to_withdraw on rdq.archived (hashtextextended(queue, 0), task_id)
+  where coalesce(blocks or reason <> 'CANCELLED', false);
+create index if not exists dead_to_withdraw on rdq.dead (hashtextextended(queue, 0), task_id)
+  where coalesce(blocks or reason <> 'CANCELLED', false);
+create index if not exists task_by_key on rdq.task (hashtextextended(dedupe_key, 0), queue, id) where dedupe_key <> '';
+
+-- The consumer groups whose reading counts for the letters of all groups: see sql/brokers/groups.sql.
+alter table rdq.source add column if not exists awaited_groups text[] collate "C";
+
+-- The places that tasks keep while they are claimed ahead: see sql/engine/place.sql.
+create index if not exists lease_by_place on rdq.lease (queue, seq) where lane_id is null and seq is not null;
+$rdq_files$; end if;
     execute $rdq_files$-- Reshape: drops the functions of early schemas whose result is another today, since these cannot be replaced. The
 -- results of all later functions are on record in tests/surface and cannot change, so this list is final.
 --
@@ -2096,7 +2127,7 @@ $$;
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.23';
+return '0.2.24';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
@@ -6276,6 +6307,7 @@ declare
   to_tally uuid[];
   their_lives integer[];
   guarded_lanes uuid[];
+  has_withdrawn boolean;
   concluded integer;
 begin
   if endings is null then
@@ -6289,13 +6321,16 @@ begin
     select
       e.task_id, h.next_no, e.life, e.queue, e.outcome, c.error_class, e.error_type, e.message, e.stack,
       e.detail, e.runner, e.code_version, e.started_at, e.finished_at, e.claim_token, e.give_up_at, e.not_before, n.next_at,
-      x.sent, (x.sent).task_id is not null and forced_reason is null as is_extra,
+      x.sent, t.is_withdrawn,
+      -- After an extra attempt a task goes back to where it was, but a withdrawn one not to its backoff.
+      forced_reason is null
+        and case when t.is_withdrawn then (x.sent).letter.task_id else (x.sent).task_id end is not null as is_extra,
       rdq._lane_id(e.queue, t.lane) as lane_id, t.seq, q.breaker is not null as has_breaker,
       case c.error_class
         when 'PERMANENT' then rdq._refusal_in(failures, e.failure_no)
         when 'AMBIGUOUS' then nullif(not rdq._is_classified(failures[e.failure_no]), true)
       end as is_refusal,
-      coalesce(forced_reason, rdq._verdict(
+      coalesce(forced_reason, case when t.is_withdrawn then 'CANCELLED' end, rdq._verdict(
         e.outcome, c.error_class,
         rdq._spent(
           h.runs + (e.outcome <> 'RELEASED' and e.started_at is not null)::integer,
@@ -6310,7 +6345,13 @@ begin
       )) as verdict
     from unnest(endings, stored) e
     cross join lateral (select q.* from rdq.queue q where q.queue = e.queue limit 1) q
-    cross join lateral (select t.max_attempts, t.lane, t.seq from rdq.task t where t.id = e.task_id limit 1) t
+    cross join lateral (
+      select t.max_attempts, t.lane, t.seq,
+        case when t.dedupe_key is not null then rdq._is_withdrawn(e.task_id, e.life) end as is_withdrawn
+      from rdq.task t
+      where t.id = e.task_id
+      limit 1
+    ) t
     left join lateral (select x::rdq.redriven as sent from rdq._extra(e.task_id, e.life) x where e.attempt_no > 1) x on true
     -- The offset makes plain columns of the counts. With expressions as arguments, _verdict() and _delay() are not inlined.
     cross join lateral (select h.* from rdq._tally(e.task_id, e.life, (e.outcome = 'FAILED' and e.attempt_no = 1) is not true) h offset 0) h
@@ -6359,8 +6400,10 @@ begin
     array_agg(j.sent) filter (where j.is_extra),
     array_agg(j.task_id) filter (where j.next_no % 32 = 0),
     array_agg(j.life) filter (where j.next_no % 32 = 0),
-    array_agg(j.lane_id) filter (where j.has_breaker and j.started_at is not null)
-  into retries, retry_classes, retry_types, deaths, death_classes, extras, to_tally, their_lives, guarded_lanes
+    array_agg(j.lane_id) filter (where j.has_breaker and j.started_at is not null),
+    bool_or(j.is_withdrawn)
+  into retries, retry_classes, retry_types, deaths, death_classes, extras, to_tally, their_lives, guarded_lanes,
+    has_withdrawn
   from judged j;
 
   concluded := coalesce(cardinality(retries), 0) + coalesce(cardinality(deaths), 0) + coalesce(cardinality(extras), 0);
@@ -6379,6 +6422,9 @@ begin
   end if;
   if deaths is not null then
     perform rdq._bury(deaths);
+    if has_withdrawn then
+      deaths := rdq._as_buried(deaths);
+    end if;
   end if;
   if extras is not null then
     return query select x.* from rdq._end_extras(extras) x;
@@ -6458,7 +6504,10 @@ $$;
 -- Makes tasks dead letters, as of now unless they have a dead_at. The caller has taken their tickets. A death that has
 -- a fingerprint also has its handler, lane and error, and no dedupe key; for the others, these are looked up. Releases their
 -- keys, submits their events, and announces the deaths if the queue's notify is on (NOTIFY rdq_dead, with queue, handler,
--- reason, count and one task_id as JSON). Deaths whose blocks is false are those of a withdrawal, and nobody is told of them.
+-- reason, count and one task_id as JSON).
+--
+-- A withdrawn task gets the reason of _withdrawn_reason() instead, and nobody is told of it if that is CANCELLED.
+-- Deaths whose blocks is false are those of _withdraw(), which itself lets their lanes go on, or cancelled calls.
 create or replace function rdq._bury(deaths rdq.dead[]) returns void
 language plpgsql
 set enable_seqscan = off
@@ -6468,7 +6517,7 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
-  is_withdrawal constant boolean := deaths[1].blocks is false;
+  blocks_nothing constant boolean := deaths[1].blocks is false;
   buried bigint;
   notices text[];
   lane_queues text[];
@@ -6476,14 +6525,28 @@ declare
   has_events boolean;
   has_redriven boolean;
   keyed uuid[];
+  withdrawn uuid[];
+  silent uuid[];
 begin
   with dying as (
     select
       array_agg(d::rdq.dead) as deaths, array_agg(t.handler) as handlers, array_agg(rdq._lane_id(d.queue, t.lane)) as lane_ids,
-      array_agg(t.seq) as seqs, array_agg(a.attempt) as attempts, array_agg(d.reason) as reasons,
-      array_agg(d.task_id) filter (where t.dedupe_key is not null) as keyed
+      array_agg(t.seq) as seqs, array_agg(a.attempt) as attempts,
+      array_agg(coalesce(t.withdrawn_as, d.reason)) as reasons,
+      array_agg(d.task_id) filter (where t.dedupe_key is not null) as keyed,
+      array_agg(d.task_id) filter (where t.withdrawn_as is not null) as withdrawn,
+      array_agg(d.task_id) filter (where t.withdrawn_as = 'CANCELLED') as silent
     from unnest(deaths) d
-    cross join lateral (select t.handler, t.lane, t.seq, t.dedupe_key from rdq.task t where t.id = d.task_id limit 1) t
+    cross join lateral (
+      select t.handler, t.lane, t.seq, t.dedupe_key, case
+        when t.dedupe_key is null then null
+        when blocks_nothing or rdq._is_withdrawn(d.task_id, d.life) then
+          rdq._withdrawn_reason(d.task_id, d.queue, d.life, died_as => null)
+      end collate "C" as withdrawn_as
+      from rdq.task t
+      where t.id = d.task_id
+      limit 1
+    ) t
     -- The last attempt that says something about the cause. A release counts only if releases were the cause.
     left join lateral (
       select a as attempt
@@ -6498,14 +6561,14 @@ begin
   ),
   judged as (
     select
-      (d.death).task_id, (d.death).queue, (d.death).life, (d.death).dead_at, (d.death).reason, d.handler, d.lane_id, d.seq,
+      (d.death).task_id, (d.death).queue, (d.death).life, (d.death).dead_at, d.reason, d.handler, d.lane_id, d.seq,
       (d.attempt).error_class, (d.attempt).code_version, left((d.attempt).message, 200) as message,
       coalesce((d.attempt).error_type, nullif((d.attempt).outcome, 'FAILED')) as error_type, d.fingerprint, false as is_new
     from (
       select unnest(d.deaths), unnest(d.handlers), unnest(d.lane_ids), unnest(d.seqs), unnest(d.attempts),
-        unnest(rdq._causes_of(d.handlers, d.attempts, d.reasons)) collate "C"
+        unnest(d.reasons), unnest(rdq._causes_of(d.handlers, d.attempts, d.reasons)) collate "C"
       from dying d
-    ) d (death, handler, lane_id, seq, attempt, fingerprint)
+    ) d (death, handler, lane_id, seq, attempt, reason, fingerprint)
     union all
     select
       d.task_id, d.queue, d.life, d.dead_at, d.reason, d.handler, d.lane_id, d.seq, d.error_class, d.code_version, left(d.message, 200),
@@ -6529,7 +6592,7 @@ begin
         limit 1
       ) end,
       d.lane_id, d.seq,
-      case when d.lane_id is not null then (select rdq._waits_for_dead(q) and not is_withdrawal from rdq.queue q where q.queue = d.queue) end
+      case when d.lane_id is not null then (select rdq._waits_for_dead(q) and not blocks_nothing from rdq.queue q where q.queue = d.queue) end
     from judged d
     returning dead.*
   ),
@@ -6546,9 +6609,10 @@ begin
   -- One notification for each queue, handler and reason, so that many deaths at once need only a few.
   kind as (
     select b.queue, b.handler, b.reason, count(*) as size, min(b.task_id::text) as sample, min(b.dead_at) as first_at,
-      array_agg(b.task_id) as task_ids, array_agg(b.lane_id) as lane_ids, array_agg(b.fingerprint) as fingerprints
+      array_agg(b.task_id) as task_ids, array_agg(b.lane_id) as lane_ids, array_agg(b.fingerprint) as fingerprints,
+      (b.task_id = any ((select d.silent from dying d)::uuid[])) is true as is_silent
     from buried b
-    group by b.queue, b.handler, b.reason
+    group by b.queue, b.handler, b.reason, is_silent
   ),
   noted as (
     insert into rdq.outcome (queue, at, kind, ticket_at, task_ids, lane_ids, errors)
@@ -6558,16 +6622,20 @@ begin
     coalesce(sum(k.size), 0),
     array_agg(jsonb_build_object(
       'queue', k.queue, 'handler', k.handler, 'reason', k.reason, 'count', k.size, 'task_id', k.sample
-    )::text) filter (where q.notify),
+    )::text) filter (where q.notify and not k.is_silent),
     (select array_agg(b.queue) from buried b where b.lane_id is not null),
     (select array_agg(b.lane_id) from buried b where b.lane_id is not null),
     bool_or((select true from rdq.event_target s where s.queue = k.queue and s.setting = 'on_dead' and s.target is not null limit 1)),
     exists (select from rdq.redriven r where r.task_id = any (array(select d.task_id from unnest(deaths) d where d.fingerprint is null))),
-    (select d.keyed from dying d)
-  into buried, notices, lane_queues, lane_ids, has_events, has_redriven, keyed
+    (select d.keyed from dying d), (select d.withdrawn from dying d), (select d.silent from dying d)
+  into buried, notices, lane_queues, lane_ids, has_events, has_redriven, keyed, withdrawn, silent
   from kind k
   left join lateral (select q.notify from rdq.queue q where q.queue = k.queue limit 1) q on true;
   perform rdq._check_conserved(array(select d.task_id from unnest(deaths) d), buried);
+  if withdrawn is not null then
+    deaths := rdq._as_buried(deaths);
+    perform rdq._cancel_withdrawn_letters(withdrawn);
+  end if;
   if keyed is not null then
     perform rdq._free_keys(array(select d.task_id from unnest(deaths) d where not rdq._may_supersede(d.reason))), rdq._end_keys(keyed);
   end if;
@@ -6580,12 +6648,28 @@ begin
   if lane_ids is not null then
     perform rdq._wake_lanes(lane_queues, lane_ids);
   end if;
-  if is_withdrawal then
-    return;
-  elsif has_events then
-    perform rdq._tell_deaths(array(select d.task_id from unnest(deaths) d));
+  -- Nobody is told of a cancelled call, unless the queue leaves each doubt to a person.
+  if blocks_nothing and deaths[1].error_type = rdq._cancelled_call_type() and keyed is null then
+    if rdq._forbids_repeat('AMBIGUOUS', (rdq._queue(deaths[1].queue)).ambiguous_attempts) is not true then
+      return;
+    end if;
+  end if;
+  if has_events then
+    perform rdq._tell_deaths(array(
+      select d.task_id from unnest(deaths) d where (d.task_id = any (silent)) is not true
+    ));
   end if;
   perform rdq._notify('rdq_dead', n.notice) from unnest(notices) n (notice);
+end
+$$;
+
+-- Returns deaths in their order, with the reasons that _bury() has given them.
+create or replace function rdq._as_buried(deaths rdq.dead[]) returns rdq.dead[]
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  return array(select coalesce((select x from rdq.dead x where x.task_id = d.task_id), d) from unnest(deaths) d);
 end
 $$;
 
@@ -6704,7 +6788,10 @@ begin
   from unnest(sent) s
   cross join lateral (select a.* from rdq.attempt a where a.task_id = s.task_id order by a.attempt_no desc limit 1) a
   cross join lateral (select rdq._verdict_of_extra(a, s.letter, q) from rdq.queue q where q.queue = a.queue limit 1) v (verdict);
-  perform rdq._bury(deaths) where deaths is not null;
+  if deaths is not null then
+    perform rdq._bury(deaths);
+    deaths := rdq._as_buried(deaths);
+  end if;
   perform rdq._return(failed, 'DEAD') where failed is not null;
   perform rdq._return(released, 'CANCELLED') where released is not null;
   -- Workers count a death for each dead_reason, so a letter that is as it was has none.
@@ -6728,7 +6815,7 @@ declare
   letters uuid[];
   lane_queues text[];
   lane_ids uuid[];
-  withdrawn rdq.dead[];
+  withdrawn uuid[];
 begin
   with back as (
     insert into rdq.dead
@@ -6741,13 +6828,12 @@ begin
     returning dead.*
   )
   select array_agg(b.task_id), array_agg(b.queue) filter (where b.lane_id is not null), array_agg(b.lane_id) filter (where b.lane_id is not null),
-    array_agg(b::rdq.dead) filter (where rdq._is_withdrawn(b.task_id, b.life))
+    array_agg(b.task_id) filter (where rdq._is_withdrawn(b.task_id, b.life))
   into letters, lane_queues, lane_ids, withdrawn
   from back b;
   perform rdq._free_keys(letters) where letters is not null;
   if withdrawn is not null then
-    -- No worker waits for a producer. A letter that stays is sent again, and the claim returns it here.
-    perform rdq._cancel_letters(array(select x from unnest(withdrawn) x where rdq._lock_parked(x.lane_id)));
+    perform rdq._cancel_withdrawn_letters(withdrawn);
   end if;
   perform rdq._wake_lanes(lane_queues, lane_ids) where lane_ids is not null;
   perform rdq._schedule(array_agg(rdq._new_ticket(
@@ -6851,7 +6937,7 @@ return exists (
 --   32 bytes   a submit under "waiting", for which 0.4.0 wrote 20 or none
 --
 -- A join leaves no trace, so a task may have been given new work at any time until it died. Its letter is therefore superseded
--- only by a newer task that started after that death. The newest task of a key is superseded only by a withdrawal.
+-- only by a newer task that started after that death. So the newest task of a key is never superseded.
 
 -- Returns the hash of a dedupe key.
 create or replace function rdq._key_hash(dedupe_key text) returns bytea
@@ -6947,7 +7033,6 @@ language sql immutable
 return dead_reason not in ('CANCELLED', 'DEADLINE', 'UNROUTABLE', 'BEHIND');
 
 -- Tells whether a newer task of the same key has started after the death of a letter, and has ended, in a queue that recovers.
--- A withdrawal of the key counts as such a task.
 create or replace function rdq._is_superseded(task_id uuid) returns boolean
 language plpgsql stable
 -- Runs with the settings of its callers. Reads key_end_by_key.
@@ -6989,7 +7074,12 @@ begin
     select k.id
     from (
       select t.id, t.dedupe_key, q.queue, row_number() over (
-        partition by q.queue, t.dedupe_key order by coalesce(t.seq, rdq._seq_at(t.created_at)), t.id
+        partition by q.queue, t.dedupe_key
+        -- A withdrawn letter does not do the work of its replacement.
+        order by
+          exists (select from rdq.withdrawal)
+            and rdq._is_withdrawn(t.id, (select x.life from rdq.dead x where x.task_id = t.id)),
+          coalesce(t.seq, rdq._seq_at(t.created_at)), t.id
       ) as place
       from rdq.task t
       cross join lateral (select coalesce(to_queue collate "C", t.queue)) q (queue)
@@ -7056,6 +7146,91 @@ begin
 end
 $$;
 
+-- Cancelled call: a call that its caller has cut off outside rdq, as by the timeout of a request.
+--
+-- It may have had its effect, so it is kept. The cancel may be deliberate, so it is not repeated unasked: it is a
+-- CANCELLED dead letter from the start. It never stands in the way of other work. It joins no task, takes no key and
+-- blocks no lane, and a later submit of the same call replaces it.
+
+-- Returns the error type that tells a cancelled call from a task that was cancelled after its submit.
+create or replace function rdq._cancelled_call_type() returns text
+language sql immutable
+return 'rdq.CallCancelled';
+
+-- Returns a submitted failure as it is stored. The class CANCELLED exists only in a submit.
+create or replace function rdq._read_cancel(error jsonb) returns jsonb
+language sql stable
+return case
+  when error ->> 'class' = 'CANCELLED'
+    then error || jsonb_build_object('class', 'AMBIGUOUS', 'type', rdq._cancelled_call_type())
+  else error
+end;
+
+-- Deletes the cancelled calls that these tasks repeat, so that the tasks can have their ids. The audit keeps the
+-- evidence. A letter that was redriven is a task like any other, and stays.
+create or replace function rdq._replace_cancelled_calls(tasks rdq._submission[]) returns void
+language plpgsql
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  repeated record;
+  cancelled rdq.attempt;
+begin
+  -- Reads attempt_pkey. In the order of the ids, like all functions that lock many dead letters.
+  for repeated in
+    select t.id, t.queue, t.handler
+    from unnest(tasks) t
+    where rdq._cancelled_call_type()
+      = (select a.error_type from rdq.attempt a where a.task_id = t.id and a.attempt_no = 1)
+    order by t.id
+  loop
+    continue when not rdq._take_cancelled_call(repeated.id, repeated.queue, repeated.handler);
+    delete from rdq.attempt a where a.task_id = repeated.id and a.attempt_no = 1 returning a.* into cancelled;
+    delete from rdq.task t where t.id = repeated.id;
+    perform rdq._collect_stacks(array[cancelled.stack]);
+    perform rdq._audit(
+      'purge', repeated.queue, repeated.id,
+      reason => 'a new submit has replaced this cancelled call, which may have had its effect',
+      before => jsonb_build_object(
+        'handler', repeated.handler, 'status', 'DEAD', 'dead_reason', 'CANCELLED', 'dead_at', cancelled.finished_at
+      )
+    );
+  end loop;
+end
+$$;
+
+-- Deletes the ticket of a cancelled call that was never redriven, and tells whether there was one.
+create or replace function rdq._take_cancelled_call(id uuid, its_queue text, its_handler text) returns boolean
+language plpgsql
+-- Runs with the settings of _replace_cancelled_calls().
+as $$
+declare
+  was_seen boolean;
+  was_taken boolean;
+begin
+  -- Somebody may archive or restore the letter while a delete waits for it. The next round then sees where it is.
+  loop
+    with letter as (
+      select
+      from (
+        select d.queue, d.handler, d.life, d.error_type from rdq.dead d where d.task_id = id
+        union all
+        select a.queue, a.handler, a.life, a.error_type from rdq.archived a where a.task_id = id
+        limit 1
+      ) l
+      where (l.queue, l.handler, l.life, l.error_type)
+        = (its_queue collate "C", its_handler collate "C", 0, rdq._cancelled_call_type())
+    ),
+    dead as (delete from rdq.dead d where d.task_id = id and exists (table letter) returning true),
+    archived as (delete from rdq.archived a where a.task_id = id and exists (table letter) returning true)
+    select exists (table letter), exists (table dead) or exists (table archived) into was_seen, was_taken;
+    exit when was_taken or not was_seen;
+  end loop;
+  return was_taken;
+end
+$$;
+
 -- Join: a submit whose dedupe key is held returns the holder, and that task does the work of both.
 --
 -- So the holder must not start before the joiner has committed, or it would miss what the joiner has written. The joiner
@@ -7097,6 +7272,7 @@ begin
       and case when is_serializable then t.id <> all (known) else (select k.id from rdq.task k where k.id = t.id) is null end
       -- A join would drop the failure, and nobody would learn that the work may have been done.
       and (t.error is null or not rdq._needs_a_person(t.error, t.queue))
+      and t.error ->> 'type' is distinct from rdq._cancelled_call_type()
     order by h.key_hash, t.ordinality
   loop
     -- A key that comes again has the same holder, which may have no ticket yet.
@@ -7174,7 +7350,7 @@ begin
         -- Under "live", the submit would not get a task of its own, so it could not run before those who hold this one have ended.
         then not (rdq._is_next(d.ticket) or only_waiting and rdq._is_behind_locked(d.ticket))
       else d.due_at is not null
-    end as may_be_held, (select true from rdq._withdrawals(h.id) limit 1) as may_be_withdrawn
+    end as may_be_held, (select true from rdq._withdrawal_marks(h.id) limit 1) as may_be_withdrawn
     from unnest(holders) h (id)
     left join lateral (select d as ticket, d.due_at, d.seq, d.give_up_at, d.life, d.xmax from rdq.due d where d.task_id = h.id limit 1) d on true
     where (d.give_up_at <= clock_timestamp()) is not true
@@ -7569,6 +7745,11 @@ begin
     end loop;
     exit when cardinality(fresh) = cardinality(tasks);
     perform rdq._await_standby();
+    perform rdq._replace_cancelled_calls(array(
+      select tasks[n]
+      from generate_subscripts(tasks, 1) n
+      where outcomes[places[n]] = 'known' and errors[numbers[n]] ->> 'type' is distinct from rdq._cancelled_call_type()
+    ));
     again := rdq._known_no_more(tasks, ids, taken_keys, fresh, case when is_batch then places end);
     exit when again = '{}';
     -- Submits the rest again, as if it had arrived a moment later.
@@ -7627,6 +7808,7 @@ begin
   -- The attempt ran outside rdq, so it uses up no budget.
   cross join lateral (
     select case
+      when t.error_type = rdq._cancelled_call_type() then 'CANCELLED'
       when t.gave_up is not null then 'EXHAUSTED'
       when rdq._forbids_repeat(t.error_class, settings.ambiguous_attempts) then 'AMBIGUOUS'
       else rdq._verdict('FAILED', t.error_class, 0, null, 0, null, 0, null, t.next_at, t.give_up_at)
@@ -7658,13 +7840,14 @@ begin
     )
     select array_agg(jsonb_populate_record(rdq._new_death(d.task_id, d.queue, 0, d.verdict), jsonb_build_object(
       'handler', d.handler, 'lane_id', d.lane_id, 'seq', d.seq, 'error_class', d.error_class, 'error_type', d.error_type,
-      'message', d.message, 'fingerprint', c.fingerprint
+      'message', d.message, 'fingerprint', c.fingerprint,
+      'blocks', case when d.verdict = 'CANCELLED' then false end
     )) order by d.ordinality)
     into deaths
     from dying d
     join cause c on (c.number, c.handler, c.verdict) = (d.number, d.handler, d.verdict);
     perform rdq._end_keys(array_agg(d.task_id)) from unnest(deaths) d where d.task_id in (select unnest(taken_keys)) having count(*) > 0;
-    perform rdq._bury(deaths);
+    perform rdq._bury(array_agg(d)) from unnest(deaths) d group by d.blocks;
   end if;
 end
 $$;
@@ -7831,7 +8014,7 @@ begin
       max_attempts => max_attempts, give_up_at => deadline, dedupe_key => dedupe_key, created_at => moment, run_at => run_at,
       lane => its_lane, seq => its_seq
     );
-    error := rdq._clip_failure(error);
+    error := rdq._clip_failure(rdq._read_cancel(error));
     perform rdq._check_task(given, run_at, error, max_bytes);
     if (error ->> 'unless_running' in ('true', 'anywhere')) is true
       and rdq._is_work_running(given, error ->> 'unless_running' = 'anywhere')
@@ -7946,6 +8129,9 @@ A task may run more than once, so its handler must be idempotent.
   failure makes a dead letter at once, which joins no task and takes no key. If its class is `PERMANENT` only because your
   own retries are over, add `"gave_up": {"type", "class", "retried", "expires"}`. In a queue with `recover`, the letter is then `EXHAUSTED` if that
   error is `TRANSIENT`, or `AMBIGUOUS` and `retried`, and recovery may send it until `expires`.
+  The class `CANCELLED` keeps a call that its caller has cut off, as a `CANCELLED` dead letter with the error type
+  `rdq.CallCancelled`. It joins no task and blocks no lane, and a later submit with its id and handler replaces it.
+  A batch does not take this class.
 - `task_id`: an id of your own. If a task of the queue has it already, the call returns the id and changes
   nothing, so you can safely repeat a submit. If that task was submitted with another handler or payload, the call
   is refused (RD011). Payloads are compared byte by byte; the other arguments are not compared.
@@ -8504,6 +8690,7 @@ declare
   settings rdq.queue;
   new_row jsonb;
   old_row jsonb;
+  headers jsonb;
   lane text;
   task rdq._submission;
   ids uuid[];
@@ -8528,6 +8715,7 @@ begin
     select from pg_attribute a
     where a.attrelid = tg_relid and a.attnum > 0 and (
       a.xmax <> '0' or a.attgenerated = 'v' or sent_columns is not null and a.atttypid in ('json'::regtype, 'json[]'::regtype)
+      or a.atttypid in ('money'::regtype, 'money[]'::regtype)
       or not (rdq._is_built_in(a.atttypid) or rdq._is_trusted(a.atttypid))
     )
   ) as is_plain
@@ -8554,6 +8742,12 @@ begin
     needed_columns := case when sent_columns is null then '{}' else sent_columns || lane_column end;
     new_row := rdq._row_to_jsonb(new, tg_relid, needed_columns, is_locked => true);
     old_row := rdq._row_to_jsonb(old, tg_relid, needed_columns, is_locked => true);
+    -- Money is written in the writer's locale, and a handler in SQL must read it in the same.
+    if rdq._has_money(pg_typeof(new)) then
+      headers := jsonb_build_object(
+        'rdq_settings', jsonb_build_object('lc_monetary', current_setting('lc_monetary'))::text
+      );
+    end if;
   end if;
   foreach argument in array sent_columns || lane_column loop
     if not coalesce(new_row, old_row) ? argument then
@@ -8580,7 +8774,7 @@ begin
     payload => convert_to(
       jsonb_build_object('operation', tg_op, 'schema', names[1], 'table', names[2], 'new', new_row, 'old', old_row)::text, 'UTF8'
     ),
-    give_up_at => rdq._default_deadline(moment, settings.give_up_after),
+    headers => headers, give_up_at => rdq._default_deadline(moment, settings.give_up_after),
     lane => lane, seq => rdq._last_seq(settings.queue, lane, settings.lane_order, moment) + 1
   );
   if rdq._is_plain(task.handler, task.payload, null, settings.max_payload_bytes, num_nonnulls(lane)) is not true then
@@ -8600,7 +8794,8 @@ trigger must be `after` and `for each row`. Its arguments are the queue, the han
 
 The payload is a JSON object with `operation` (`INSERT`, `UPDATE` or `DELETE`), `schema`, `table`, `new` and `old`. A row that the
 operation does not have is null. A partition goes by the name of its partitioned table. Values are those of `to_jsonb`, with times
-in UTC. A cast to `json` is used only if its type belongs to a superuser or to the owner of rdq.
+in UTC. A cast to `json` is used only if its type belongs to a superuser or to the owner of rdq. If the table has
+`money`, the header `rdq_settings` names the `lc_monetary` in which it is written.
 
 The owner of the table, or of the partition, must be a producer of the queue. The role that writes needs no access to rdq.
 If the task is refused, the write fails.
@@ -8624,16 +8819,36 @@ create or replace function rdq._is_built_in(type_id oid) returns boolean
 language sql immutable
 return type_id < 16384;
 
--- Tells whether a type is a domain over a built-in type but json, or a scalar whose owner has the rights of rdq's owner anyway.
+-- Tells whether a type is a domain over a built-in type but json and money, or a scalar whose owner has the rights of
+-- rdq's owner anyway.
 create or replace function rdq._is_trusted(type_id oid) returns boolean
 language plpgsql stable
 as $$
 begin
   perform from pg_type t where t.oid = type_id and case
-    when t.typtype = 'd' then rdq._is_built_in(t.typbasetype) and t.typbasetype not in ('json'::regtype, 'json[]'::regtype)
+    when t.typtype = 'd' then rdq._is_built_in(t.typbasetype)
+      and t.typbasetype not in ('json'::regtype, 'json[]'::regtype, 'money'::regtype, 'money[]'::regtype)
     else t.typtype not in ('c', 'p') and t.typelem = 0 and pg_has_role(t.typowner, current_user, 'usage')
   end;
   return found;
+end
+$$;
+
+-- Tells whether a type is money, or has it in a domain, an array or a row.
+create or replace function rdq._has_money(type_id oid) returns boolean
+language plpgsql stable
+as $$
+begin
+  if rdq._is_built_in(type_id) then
+    return type_id in ('money'::regtype, 'money[]'::regtype);
+  end if;
+  return (
+    select rdq._has_money(t.typbasetype) or rdq._has_money(t.typelem) or exists (
+      select from pg_attribute a where a.attrelid = t.typrelid and a.attnum > 0 and rdq._has_money(a.atttypid)
+    )
+    from pg_type t
+    where t.oid = type_id
+  );
 end
 $$;
 
@@ -8690,13 +8905,16 @@ $$;
 
 -- Withdraw: a producer takes back the tasks of a dedupe key. To move or replace a task, it then submits another.
 --
---   the task                                 is found in       and then
---   waits                                    dedupe, due       is deleted if it has no history, and otherwise cancelled
---   is a letter that its strict lane awaits  dead_blocking     the same, and the lane goes on
---   is any other letter                      no index          a row of rdq.key_end supersedes it, so recovery leaves it
---   runs                                     dedupe, lease     goes on, but takes no new work; once dead, it blocks and recovers no more
+-- A withdrawn task that has not succeeded is cancelled. This file finds the tasks and marks them. withdrawn.sql says
+-- what follows from a mark.
 --
--- No worker waits for a producer. So nothing of a running task is locked: its row in the audit is what marks it as withdrawn.
+--   the task                       is cancelled             counts as
+--   waits                          at once                  withdrawn
+--   is a letter that blocks        at once                  withdrawn
+--   is any other letter            at once                  neither
+--   runs                           when its attempt ends    running
+--
+-- A task that counts as withdrawn and has no history is deleted instead.
 
 create or replace function rdq.withdraw(queue text, dedupe_key text, out withdrawn integer, out running integer)
 language plpgsql security definer
@@ -8715,40 +8933,38 @@ begin
   perform rdq._require('producer', name), rdq._commit_together(), rdq._hold_queue(name);
   settings := rdq._queue(name);
   perform rdq._check_withdrawal(settings, key), rdq._await_withdrawals(name, rdq._key_hash(key));
-  tasks := rdq._lock_tasks_of_key(name, key);
-  withdrawn := cardinality(tasks.tickets) + cardinality(tasks.letters);
+  tasks := rdq._lock_for_withdrawal(name, key);
+  withdrawn := cardinality(tasks.tickets) + (select count(*) from unnest(tasks.letters) x where x.blocks);
   running := cardinality(tasks.running);
-  perform rdq._audit_withdrawal(l.task_id, l.life, 'IN_FLIGHT', null)
+  perform rdq._record_withdrawal(l.task_id, l.life, 'IN_FLIGHT', is_counted => false, dead_reason => null)
   from unnest(tasks.leases) l
   where not rdq._is_withdrawn(l.task_id, l.life);
   -- If one of them dies before our commit, a claim must look at its lane again afterwards.
   perform rdq._wake_lanes(array_agg(l.queue), array_agg(l.lane_id)) from unnest(tasks.leases) l
   where l.lane_id is not null and rdq._waits_for_dead(settings)
   having count(*) > 0;
-  perform rdq._withdraw(tasks.tickets, tasks.letters) where withdrawn > 0;
-  if exists (select from rdq._recover_setting(name)) then
-    -- As if a newer task of the key had just run. The letters that this supersedes cannot be counted, so the audit has the call.
-    insert into rdq.key_end (queue, at, key_hash, created_at)
-    values (name, clock_timestamp(), substr(rdq._key_hash(key), 1, 8), clock_timestamp());
-    perform rdq._audit('withdraw', name, filter => rdq._key_filter(key), affected => 0) where withdrawn = 0;
-  elsif withdrawn = 0 then
-    -- This may repeat a withdrawal that the standby does not have yet.
-    perform rdq._await_standby();
-  end if;
+  perform rdq._withdraw(tasks.tickets, tasks.letters) where withdrawn > 0 or tasks.letters <> '{}';
+  -- This may repeat a withdrawal that the standby does not have yet.
+  perform rdq._await_standby() where withdrawn = 0;
 end
 $$;
 
 comment on function rdq.withdraw(text, text) is
-'Takes back the tasks that wait under a `dedupe_key`. It works in the caller''s transaction. A task that has never run is deleted. One
-with a history becomes a dead letter with the reason `CANCELLED`, for which there is no event. Recovery no longer sends the dead letters
-of the key, and their strict lanes go on. To move or replace a task, withdraw it and submit another in the same transaction.
+'Takes back the tasks of a `dedupe_key`. No attempt of them is claimed after your commit. It works in the
+caller''s transaction. To move or replace a task, withdraw it and submit another in the same transaction.
 
-- `withdrawn`: how many tasks it has taken. None of them starts afterwards, unless an operator redrives it.
-- `running`: for how many it came too late, because their handlers may be running. Such a task is retried if it fails, but no
-  submit joins it any more.
+A waiting task that has never run is deleted. Any other that has not succeeded becomes a dead letter with the reason
+`CANCELLED`, also if it was dead already. It causes no event and blocks no lane. Only a redrive by its id, or by that
+reason, runs it again. Where `ambiguous_attempts` is 1, a task that may have had its effect keeps the reason and the
+alert of its failure.
 
-Both are 0 if no task has the key, as after its success. Like an `update`, the call waits for other transactions that have locked
-these tasks or withdrawn this key. Above `read committed` it can fail with 40001.
+- `withdrawn`: how many tasks were waiting, or were dead letters that a strict lane waited for. Other dead letters are
+  not counted.
+- `running`: for how many it came too late, because their handlers may be running. Such a task is cancelled unless that
+  attempt succeeds, and no submit joins it any more.
+
+Like an `update`, the call waits for other transactions that have locked these tasks or withdrawn this key. Above
+`read committed` it can fail with 40001.
 
 Errors: RD001, RD002, RD007, RD010 (the queue is being dropped, or `rdq-runner cluster drain` is moving its tasks).';
 
@@ -8784,25 +9000,83 @@ begin
 end
 $$;
 
--- Returns the live tasks with a dedupe key, and its letters that block a strict lane.
-create or replace function rdq._tasks_of_key(queue text, dedupe_key text)
-returns table (task_id uuid, is_waiting boolean, is_blocking boolean, lease rdq.lease)
-language sql stable
--- Inlined. Reads the holders of the key, and all letters of the queue in dead_blocking, because no index has their keys.
+-- Returns the dead letters of a dedupe key, archived or not. It leaves out those that are cancelled and block no lane,
+-- unless a redrive that is under way may have selected them.
+create or replace function rdq._letters_of_key(queue text, dedupe_key text) returns uuid[]
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
 as $$
-  select h.task_id, (select true from rdq.due d where d.task_id = h.task_id), null::boolean, (select l from rdq.lease l where l.task_id = h.task_id)
-  from rdq._holders(queue, rdq._key_hash(dedupe_key)) h
-  union all
-  select x.task_id, false, true, null
-  from rdq.dead x
-  where x.blocks
-    and x.lane_id between rpad(rdq._lane_prefix(_tasks_of_key.queue), 32, '0')::uuid and rpad(rdq._lane_prefix(_tasks_of_key.queue), 32, 'f')::uuid
-    and (select (t.queue, t.dedupe_key) = (_tasks_of_key.queue, _tasks_of_key.dedupe_key) from rdq.task t where t.id = x.task_id)
+declare
+  name constant text collate "C" := queue;
+  key constant text collate "C" := dedupe_key;
+  hash constant bigint := hashtextextended(key, 0);
+  queue_hash constant bigint := hashtextextended(name, 0);
+  letter_id uuid := '00000000-0000-0000-0000-000000000000';
+  -- The id that was examined last, which the next round must pass.
+  done uuid;
+  task record;
+  letters uuid[] := '{}';
+begin
+  if isfinite(rdq._overruled_until(name)) then
+    -- Reads all of the key's entries in task_by_key.
+    return array(
+      select t.id
+      from rdq.task t
+      where hashtextextended(t.dedupe_key, 0) = hash and t.dedupe_key <> '' and t.queue = name and t.dedupe_key = key
+        and coalesce(
+          (select true from rdq.dead x where x.task_id = t.id), (select true from rdq.archived x where x.task_id = t.id)
+        )
+    );
+  end if;
+  -- A zigzag join of the queue's letters (dead_to_withdraw, archived_to_withdraw) and the key's tasks (task_by_key).
+  -- Each side skips to the other's next id, so any number of other keys' letters in a row cost one round, and so do
+  -- the key's finished tasks. Comparing rows keeps the planner from walking a primary key instead.
+  loop
+    letter_id := least(
+      (
+        select x.task_id
+        from rdq.dead x
+        where (hashtextextended(x.queue, 0), x.task_id) >= (queue_hash, letter_id)
+          and hashtextextended(x.queue, 0) <= queue_hash and x.task_id is distinct from done
+          and coalesce(x.blocks or x.reason <> 'CANCELLED', false)
+        order by hashtextextended(x.queue, 0), x.task_id
+        limit 1
+      ),
+      (
+        select x.task_id
+        from rdq.archived x
+        where (hashtextextended(x.queue, 0), x.task_id) >= (queue_hash, letter_id)
+          and hashtextextended(x.queue, 0) <= queue_hash and x.task_id is distinct from done
+          and coalesce(x.blocks or x.reason <> 'CANCELLED', false)
+        order by hashtextextended(x.queue, 0), x.task_id
+        limit 1
+      )
+    );
+    exit when letter_id is null;
+    select t.id, t.queue, t.dedupe_key = key as has_key into task
+    from rdq.task t
+    where (hashtextextended(t.dedupe_key, 0), t.queue, t.id) >= (hash, name, letter_id)
+      and hashtextextended(t.dedupe_key, 0) <= hash and t.dedupe_key <> ''
+    order by hashtextextended(t.dedupe_key, 0), t.queue, t.id
+    limit 1;
+    exit when task.queue is distinct from name;
+    if task.id = letter_id and task.has_key then
+      letters := letters || letter_id;
+    end if;
+    done := letter_id;
+    letter_id := task.id;
+  end loop;
+  return letters;
+end
 $$;
 
--- Locks and returns the tickets that a withdrawal takes. Also returns the leases of the key, and the tasks whose handlers may
--- be running.
-create or replace function rdq._lock_tasks_of_key(
+-- Locks and returns the tickets and the letters, archived or not, that a withdrawal takes. Also returns the leases of
+-- the key, and the tasks whose handlers may be running.
+create or replace function rdq._lock_for_withdrawal(
   queue text, dedupe_key text, out tickets rdq.due[], out letters rdq.dead[], out leases rdq.lease[], out running uuid[]
 )
 language plpgsql
@@ -8812,26 +9086,35 @@ declare
   name constant text collate "C" := queue;
   key constant text collate "C" := dedupe_key;
   waiting uuid[];
-  blocking uuid[];
+  letter_ids uuid[];
 begin
   -- A ticket may have moved by the time its lock is free. Each round therefore looks at all places in one snapshot.
   loop
     select
-      coalesce(array_agg(k.task_id) filter (where k.is_waiting), '{}'), coalesce(array_agg(k.task_id) filter (where k.is_blocking), '{}'),
-      array_agg(k.lease) filter (where (k.lease).task_id is not null),
+      coalesce(array_agg(h.task_id) filter (where (select true from rdq.due d where d.task_id = h.task_id)), '{}'),
+      rdq._letters_of_key(name, key),
+      array_agg(l.lease) filter (where (l.lease).task_id is not null),
       -- The handler of an attempt that was cancelled or has timed out may run on. Reads stopping_by_lane.
       array(
         select s.task_id
         from rdq.stopping s
-        where s.queue = name and s.expires_at > clock_timestamp() and (select t.dedupe_key = key from rdq.task t where t.id = s.task_id)
+        where s.queue = name and s.expires_at > clock_timestamp()
+          and (select t.dedupe_key = key from rdq.task t where t.id = s.task_id)
       )
-    into waiting, blocking, leases, running
-    from rdq._tasks_of_key(name, key) k;
-    tickets := array(select d from rdq.due d where d.task_id = any (waiting) and (d.queue = name) is true order by d.task_id for update);
-    letters := array(
-      select x from rdq.dead x where x.task_id = any (blocking) and (x.queue = name and x.blocks) is true order by x.task_id for update
+    into waiting, letter_ids, leases, running
+    from rdq._holders(name, rdq._key_hash(key)) h
+    left join lateral (select l as lease from rdq.lease l where l.task_id = h.task_id limit 1) l on true;
+    tickets := array(
+      select d from rdq.due d where d.task_id = any (waiting) and (d.queue = name) is true order by d.task_id for update
     );
-    exit when cardinality(tickets) = cardinality(waiting) and cardinality(letters) = cardinality(blocking);
+    letters := array(
+      select x from rdq.dead x
+      where x.task_id = any (letter_ids) and (x.queue = name) is true order by x.task_id for update
+    ) || array(
+      select jsonb_populate_record(null::rdq.dead, to_jsonb(a)) from rdq.archived a
+      where a.task_id = any (letter_ids) and (a.queue = name) is true order by a.task_id for update
+    );
+    exit when cardinality(tickets) = cardinality(waiting) and cardinality(letters) = cardinality(letter_ids);
   end loop;
   running := array(select unnest(running) union select l.task_id from unnest(leases) l);
 end
@@ -8848,19 +9131,26 @@ declare
   deaths rdq.dead[];
 begin
   for task in
-    select t.*, t.life > 0 or exists (select from rdq.attempt a where a.task_id = t.task_id)
+    select t.*, not t.is_counted or t.life > 0 or exists (select from rdq.attempt a where a.task_id = t.task_id)
       -- A run counts on the outcome of what it has sent.
-      or exists (select from rdq.redriven r where r.task_id = t.task_id) as has_history
+      or exists (select from rdq.redriven r where r.task_id = t.task_id) as is_kept
     from (
-      select d.task_id, d.queue, d.life, 'PENDING' as status from unnest(tickets) d
-      union all select x.task_id, x.queue, x.life, 'DEAD' from unnest(letters) x
+      select d.task_id, d.queue, d.life, 'PENDING' as status, null as reason, true as is_counted from unnest(tickets) d
+      union all
+      select x.task_id, x.queue, x.life, 'DEAD', x.reason, x.blocks is true from unnest(letters) x
+      -- Each withdrawal of its key finds a letter in doubt again. It needs no second mark while its first holds.
+      where x.blocks or (rdq._withdrawn_at(x.task_id, x.life) > rdq._overruled_until(x.queue)) is not true
     ) t
   loop
-    perform rdq._audit_withdrawal(task.task_id, task.life, task.status, case when task.has_history then 'DEAD' end);
-    if not task.has_history then
+    perform rdq._record_withdrawal(
+      task.task_id, task.life, task.status, task.is_counted,
+      case when task.is_kept then rdq._withdrawn_reason(task.task_id, task.queue, task.life, task.reason) end
+    );
+    if not task.is_kept then
       unrun := unrun || task.task_id;
     elsif task.status = 'PENDING' then
-      deaths := deaths || jsonb_populate_record(rdq._new_death(task.task_id, task.queue, task.life, 'CANCELLED'), '{"blocks": false}');
+      deaths := deaths
+        || jsonb_populate_record(rdq._new_death(task.task_id, task.queue, task.life, 'CANCELLED'), '{"blocks": false}');
     end if;
   end loop;
   delete from rdq.due d where d.task_id = any (array(select t.task_id from unnest(tickets) t));
@@ -8874,26 +9164,195 @@ begin
   perform rdq._cancel_letters(letters) where letters <> '{}';
   if deaths is not null then
     perform rdq._bury_waiting(deaths);
-    -- A letter that had waited for an extra attempt is back as it was if _return() would have had to wait.
+    -- A letter that had waited for an extra attempt still blocks if _return() would have had to wait.
     perform rdq._cancel_letters(array_agg(x))
     from rdq.dead x
-    where x.task_id = any (array(select d.task_id from unnest(deaths) d)) and (x.reason <> 'CANCELLED') is true
+    where x.task_id = any (array(select d.task_id from unnest(deaths) d)) and coalesce(x.blocks, false)
     having count(*) > 0;
   end if;
   perform rdq._go_on_without(d.queue, d.lane_id, min(d.seq)) from unnest(tickets) d where d.lane_id is not null group by d.queue, d.lane_id;
 end
 $$;
 
--- Makes withdrawn dead letters CANCELLED, unless they were deleted, and lets their lanes go on. The caller has locked them.
-create or replace function rdq._cancel_letters(letters rdq.dead[]) returns void
+-- Audits the withdrawal of a task, and marks it unless it is deleted. dead_reason is null if the task is deleted, or
+-- goes on running.
+create or replace function rdq._record_withdrawal(
+  task_id uuid, life integer, status text, is_counted boolean, dead_reason text
+) returns void
+language plpgsql
+-- Runs with the settings of withdraw().
+as $$
+begin
+  perform rdq._audit(
+    'withdraw', t.queue, t.id, affected => is_counted::integer,
+    filter => jsonb_build_object('dedupe_key', rdq._clip_message(t.dedupe_key)),
+    before => jsonb_build_object('handler', t.handler, 'status', status, 'redrive_count', life),
+    after => case when dead_reason is not null then jsonb_build_object('status', 'DEAD', 'dead_reason', dead_reason) end
+  )
+  from rdq.task t
+  where t.id = task_id;
+  if status = 'IN_FLIGHT' then
+    perform rdq._mark_withdrawn(task_id, life => null);
+  elsif dead_reason is not null then
+    perform rdq._mark_withdrawn(task_id, life);
+  end if;
+end
+$$;
+
+-- Withdrawn: a withdrawn task that has not succeeded is cancelled. It keeps its mark, a row of rdq.withdrawal.
+--
+-- No worker waits for a producer, so a withdrawal locks nothing of a running task. Until the mark commits, the task may
+-- fail, die, or even be redriven. Such a mark is therefore open: it holds in any life. Whoever has the ticket obeys it:
+--
+--   the end of an attempt    buries the task instead of retrying it              _conclude(), _return()
+--   a claim                  buries it instead of starting it                    _keep_apart()
+--   any death                has the reason CANCELLED, and no event              _bury()
+--   recovery, a redrive      leave it, unless a person has asked for this task   _candidates(), _redrive_letters()
+--   a tick                   cancels it if it ended before the mark committed    _finish_withdrawals()
+--
+-- Once the task has ended, its mark is closed: it holds only in that life. So a redrive that overrules the withdrawal
+-- runs the task, and a revert of that redrive leaves it withdrawn again.
+
+-- Marks a task as withdrawn in a life. Null makes an open mark.
+create or replace function rdq._mark_withdrawn(task_id uuid, life integer) returns void
 language plpgsql
 -- Runs with the settings of its callers.
 as $$
 begin
-  -- They have died before, so this is neither counted nor announced. The new time keeps them from a redrive that began earlier.
-  update rdq.dead x
-  set reason = 'CANCELLED', dead_at = clock_timestamp(), blocks = case when x.lane_id is not null then false end
-  where x.task_id = any (array(select l.task_id from unnest(letters) l));
+  insert into rdq.withdrawal (task_id, created_at, at, life)
+  select t.id, t.created_at, clock_timestamp(), _mark_withdrawn.life
+  from rdq.task t
+  where t.id = _mark_withdrawn.task_id;
+end
+$$;
+
+-- Returns the marks of a task. Those of an earlier task with the same id do not count.
+create or replace function rdq._withdrawal_marks(task_id uuid) returns table (at timestamptz, life integer)
+language sql stable
+-- Inlined. Reads withdrawal_pkey and audit_by_task.
+as $$
+  select w.at, w.life
+  from rdq.withdrawal w
+  where w.task_id = _withdrawal_marks.task_id
+    and (select t.created_at = w.created_at from rdq.task t where t.id = w.task_id)
+  union all
+  -- A task that was running when 0.6.0 withdrew it has only its row in the audit.
+  select a.at, (a.before -> 'redrive_count')::integer
+  from rdq.audit a
+  where a.task_id = _withdrawal_marks.task_id
+    and (a.action = 'withdraw' and a.before ->> 'status' = 'IN_FLIGHT') is true
+    and jsonb_typeof(a.before -> 'redrive_count') = 'number'
+    and (select t.created_at < a.at from rdq.task t where t.id = a.task_id)
+$$;
+
+-- Returns when a task was withdrawn in this life, or null. A null life is that of its lease; if that has just ended,
+-- any life counts, because a task too many is better than a lost replacement.
+create or replace function rdq._withdrawn_at(task_id uuid, life integer) returns timestamptz
+language plpgsql stable
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  -- The offset keeps max() from walking audit_by_time.
+  return (
+    select max(m.at)
+    from (select m.* from rdq._withdrawal_marks(task_id) m offset 0) m
+    where (
+      m.life = coalesce(_withdrawn_at.life, (select l.life from rdq.lease l where l.task_id = _withdrawn_at.task_id))
+    ) is not false
+  );
+end
+$$;
+
+-- Tells whether a task was withdrawn in this life, as _withdrawn_at() decides.
+create or replace function rdq._is_withdrawn(task_id uuid, life integer) returns boolean
+language plpgsql stable
+as $$
+begin
+  return rdq._withdrawn_at(task_id, life) is not null;
+end
+$$;
+
+-- Returns up to when a redrive overrules withdrawals. It does so only for tasks that it has selected by their ids or as
+-- CANCELLED, and not for those that it sends again or takes along, for which _unedited() has removed its start.
+create or replace function rdq._overrules_until(run rdq.run) returns timestamptz
+language sql immutable
+return case
+  when not isfinite(run.began_at) then '-infinity'
+  when run.is_listed or run.filter ? 'task_ids' or run.filter ->> 'dead_reason' = 'CANCELLED' then run.began_at
+  else '-infinity'
+end;
+
+-- Returns the latest _overrules_until() of the unfinished redrives that may send letters of a queue.
+create or replace function rdq._overruled_until(queue text) returns timestamptz
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  return (
+    select coalesce(max(rdq._overrules_until(r)), '-infinity')
+    from rdq.run r
+    where r.settled_at is null and r.verb = 'redrive' and r.state in ('RUNNING', 'PAUSED', 'HALTED')
+      and not r.is_recovery
+      and coalesce(r.filter ->> 'queue' = queue, rdq._permitted(queue, r.queues))
+  );
+end
+$$;
+
+-- Confines the open marks of a task to the life that has ended. The caller has its ticket, unless it has succeeded.
+create or replace function rdq._close_withdrawal(task_id uuid, life integer) returns void
+language plpgsql
+-- Runs with the settings of its callers. "is true" leaves the planner only the primary key.
+as $$
+begin
+  update rdq.withdrawal w
+  set life = _close_withdrawal.life
+  where w.task_id = _close_withdrawal.task_id and (w.life is null) is true;
+end
+$$;
+
+-- Decides the dead reason of a withdrawn task. died_as is the reason that it has, if it is a letter already.
+create or replace function rdq._withdrawn_reason(task_id uuid, queue text, life integer, died_as text) returns text
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  -- Under an ambiguous_attempts of 1, a person must find out whether the work was done. Alerts ignore CANCELLED.
+  return coalesce((
+    select coalesce(died_as, case a.outcome when 'LEASE_EXPIRED' then 'VANISHED' else 'AMBIGUOUS' end)
+    from rdq.attempt a
+    where (rdq._queue(_withdrawn_reason.queue)).ambiguous_attempts = 1
+      and a.task_id = _withdrawn_reason.task_id and a.life = _withdrawn_reason.life
+      and (a.error_class = 'AMBIGUOUS' or a.outcome = 'LEASE_EXPIRED')
+    order by a.attempt_no desc
+    limit 1
+  ), 'CANCELLED');
+end
+$$;
+
+-- Cancels withdrawn dead letters, archived or not, unless they were deleted, and lets their lanes go on. The caller has
+-- locked them.
+create or replace function rdq._cancel_letters(letters rdq.dead[]) returns void
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+declare
+  letter record;
+begin
+  -- They have died before, so this is neither counted nor announced. As with rdq.cancel, they get the present time.
+  for letter in
+    select l.*, rdq._withdrawn_reason(l.task_id, l.queue, l.life, l.reason) as new_reason from unnest(letters) l
+  loop
+    perform rdq._close_withdrawal(letter.task_id, letter.life);
+    continue when letter.reason = letter.new_reason and letter.blocks is not true;
+    update rdq.dead x
+    set reason = letter.new_reason, blocks = case when x.lane_id is not null then false end,
+      dead_at = case letter.new_reason when 'CANCELLED' then clock_timestamp() else x.dead_at end
+    where x.task_id = letter.task_id;
+    if not found then
+      update rdq.archived a set reason = letter.new_reason where a.task_id = letter.task_id;
+    end if;
+  end loop;
   perform rdq._go_on_without(l.queue, l.lane_id, min(l.seq) filter (where l.reason <> 'BEHIND'))
   from unnest(letters) l
   where l.blocks
@@ -8901,7 +9360,38 @@ begin
 end
 $$;
 
--- Lets those lanes go on whose dead head was withdrawn while it ran, and tells whether there was one. It waits for no lock.
+-- Cancels those of the tasks that are withdrawn letters, and tells whether there was one. It waits for no lock, and
+-- leaves to a later claim or tick what it would have to wait for.
+create or replace function rdq._cancel_withdrawn_letters(task_ids uuid[]) returns boolean
+language plpgsql
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  letters rdq.dead[] := array(
+    select x from rdq.dead x where x.task_id = any (task_ids) order by x.task_id for update skip locked
+  ) || array(
+    select jsonb_populate_record(null::rdq.dead, to_jsonb(a)) from rdq.archived a
+    where a.task_id = any (task_ids) order by a.task_id for update skip locked
+  );
+begin
+  letters := array(
+    select x
+    from unnest(letters) x
+    where case
+      when not rdq._is_withdrawn(x.task_id, x.life) then false
+      when x.blocks then rdq._lock_parked(x.lane_id)
+      else true
+    end
+  );
+  perform rdq._cancel_letters(letters);
+  return letters <> '{}';
+end
+$$;
+
+-- Lets those lanes go on whose dead head is withdrawn, and tells whether there was one. It waits for no lock.
 create or replace function rdq._cancel_withdrawn_heads(queue text, lane_ids uuid[]) returns boolean
 language plpgsql
 -- Runs with the settings of claim(). Reads dead_blocking.
@@ -8914,11 +9404,9 @@ begin
     select h.*
     from unnest(lane_ids) l (id)
     cross join lateral (select x.* from rdq.dead x where x.lane_id = l.id and x.blocks order by x.seq limit 1) h
-    where case when exists (select from rdq._withdrawals(h.task_id)) then rdq._is_withdrawn(h.task_id, h.life) end
+    where case when exists (select from rdq._withdrawal_marks(h.task_id)) then rdq._is_withdrawn(h.task_id, h.life) end
   loop
-    perform from rdq.dead x where x.task_id = head.task_id and (x.blocks and x.life = head.life) is true for update skip locked;
-    if found and rdq._lock_parked(head.lane_id) then
-      perform rdq._cancel_letters(array[head]);
+    if rdq._cancel_withdrawn_letters(array[head.task_id]) then
       has_cancelled := true;
     else
       perform rdq._give_turns(array[queue], array[head.lane_id], array[clock_timestamp() + rdq._locked_delay()]);
@@ -8928,7 +9416,72 @@ begin
 end
 $$;
 
--- Lets a lane go on after its task at seq was withdrawn. seq is null if that task was parked itself, and so held up no other.
+-- Cancels the tasks with an open mark that no longer run, and closes the marks of those that have succeeded. It waits
+-- for no lock.
+create or replace function rdq._finish_withdrawals(max_tasks integer, queues text[]) returns void
+language plpgsql
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  -- Reads withdrawal_open, which has little more than the withdrawn tasks that still run.
+  ended constant uuid[] := array(
+    select w.task_id
+    from rdq.withdrawal w
+    where w.life is null and (select l.task_id from rdq.lease l where l.task_id = w.task_id) is null
+      and (select t.queue = any (queues collate "C") from rdq.task t where t.id = w.task_id) is not false
+    order by w.at
+    limit max_tasks
+  );
+  deaths rdq.dead[];
+begin
+  if ended = '{}' then
+    return;
+  end if;
+  perform rdq._cancel_withdrawn_letters(ended);
+  with taken as (
+    delete from rdq.due d
+    where d.ctid = any (array(
+      select o.ctid from rdq.due o
+      where o.task_id = any (ended) and rdq._is_withdrawn(o.task_id, o.life) for update skip locked
+    ))
+    returning d.*
+  )
+  select array_agg(rdq._new_death(d.task_id, d.queue, d.life, 'CANCELLED')) into deaths from taken d;
+  perform rdq._bury_waiting(deaths) where deaths is not null;
+  -- The mark of a success stays, because a broker's success can be taken back. That locks the attempt, as a purge does.
+  perform rdq._close_withdrawal(a.task_id, a.life)
+  from (
+    select a.task_id, a.life from rdq.attempt a
+    where a.task_id = any (ended) and (a.outcome = 'SUCCEEDED') is true for update skip locked
+  ) a;
+  -- A task may have been purged before its mark committed.
+  perform rdq._forget_withdrawals(ended);
+end
+$$;
+
+-- Deletes the marks of those tasks that no longer exist.
+create or replace function rdq._forget_withdrawals(task_ids uuid[]) returns void
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+begin
+  delete from rdq.withdrawal w
+  where w.ctid = any (array(
+    select o.ctid
+    from rdq.withdrawal o
+    where o.task_id = any (task_ids)
+      and (select t.created_at from rdq.task t where t.id = o.task_id) is distinct from o.created_at
+    for update skip locked
+  ));
+end
+$$;
+
+-- Lets a lane go on after its task at seq was withdrawn. seq is null if that task was parked itself, and so held up
+-- no other.
 create or replace function rdq._go_on_without(queue text, lane_id uuid, seq bigint) returns void
 language plpgsql
 set enable_seqscan = off
@@ -8945,8 +9498,8 @@ declare
   );
   parked rdq._ticket[];
 begin
-  -- Parked letters wait for their head to be sent, which will never happen now. So they wait again with the budgets that they had, up to
-  -- the first letter that has died for another reason. Reads dead_blocking.
+  -- Parked letters wait for their head to be sent, which will never happen now. So they wait again with the budgets that
+  -- they had, up to the first letter that has died for another reason. Reads dead_blocking.
   if head.reason = 'BEHIND' and head.seq > _go_on_without.seq then
     with taken as (
       delete from rdq.dead x
@@ -8954,80 +9507,43 @@ begin
         select p.task_id
         from rdq.dead p
         where p.lane_id = head.lane_id and p.blocks and p.seq <= coalesce((
-          select o.seq - 1 from rdq.dead o where o.lane_id = head.lane_id and o.blocks and o.reason <> 'BEHIND' order by o.seq limit 1
+          select o.seq - 1 from rdq.dead o
+          where o.lane_id = head.lane_id and o.blocks and o.reason <> 'BEHIND' order by o.seq limit 1
         ), p.seq)
         order by p.seq
         for update
       ))
       returning x.*
     )
-    select array_agg(rdq._new_ticket(x.task_id, x.queue, clock_timestamp(), x.life, rdq._deadline(x.life, t.give_up_at, a.last), x.lane_id, x.seq))
+    select array_agg(rdq._new_ticket(
+      x.task_id, x.queue, clock_timestamp(), x.life, rdq._deadline(x.life, t.give_up_at, a.last), x.lane_id, x.seq
+    ))
     into parked
     from taken x
     cross join lateral (select t.give_up_at from rdq.task t where t.id = x.task_id limit 1) t
-    left join lateral (select a as last from rdq.attempt a where a.task_id = x.task_id order by a.attempt_no desc limit 1) a on true;
-    perform rdq._give_keys(array(select p.task_id from unnest(parked) p)), rdq._schedule(parked) where parked is not null;
+    left join lateral (
+      select a as last from rdq.attempt a where a.task_id = x.task_id order by a.attempt_no desc limit 1
+    ) a on true;
+    perform rdq._give_keys(array(select p.task_id from unnest(parked) p)), rdq._schedule(parked)
+    where parked is not null;
   end if;
   perform rdq._wake_lanes(array[queue], array[lane_id]);
 end
 $$;
 
--- Locks the parked letters of a lane without waiting, and tells whether it has got all. If so, _go_on_without() will not wait
--- either.
+-- Locks the parked letters of a lane without waiting, and tells whether it has got all. If so, _go_on_without() will
+-- not wait either.
 create or replace function rdq._lock_parked(lane_id uuid) returns boolean
 language plpgsql
 -- Runs with the settings of its callers. Reads dead_blocking.
 as $$
 declare
-  parked constant uuid[] := array(select x.task_id from rdq.dead x where x.lane_id = _lock_parked.lane_id and x.blocks and x.reason = 'BEHIND');
-begin
-  return cardinality(parked) = cardinality(array(select x.task_id from rdq.dead x where x.task_id = any (parked) for update skip locked));
-end
-$$;
-
--- Records the withdrawal of a task, which _is_withdrawn() reads. new_status is null if the task is deleted, or goes on running.
-create or replace function rdq._audit_withdrawal(task_id uuid, life integer, status text, new_status text) returns void
-language plpgsql
--- Runs with the settings of withdraw().
-as $$
-begin
-  perform rdq._audit(
-    'withdraw', t.queue, t.id, filter => rdq._key_filter(t.dedupe_key), affected => (status <> 'IN_FLIGHT')::integer,
-    before => jsonb_build_object('handler', t.handler, 'status', status, 'redrive_count', life),
-    after => case when new_status is not null then jsonb_build_object('status', new_status, 'dead_reason', 'CANCELLED') end
-  )
-  from rdq.task t
-  where t.id = task_id;
-end
-$$;
-
--- Returns how the audit names a dedupe key.
-create or replace function rdq._key_filter(dedupe_key text) returns jsonb
-language sql stable
-return jsonb_build_object('dedupe_key', rdq._clip_message(dedupe_key));
-
--- Returns the rows of the audit that record the withdrawal of a task with this id.
-create or replace function rdq._withdrawals(task_id uuid) returns setof rdq.audit
-language sql stable
--- Inlined. Reads audit_by_task.
-as $$
-  select a.* from rdq.audit a where a.task_id = _withdrawals.task_id and (a.action = 'withdraw') is true
-$$;
-
--- Tells whether a task was withdrawn in this life. It may be live still, if it was running then. A null life is that of its
--- lease; if that has just ended, any life counts, because a task too many is better than a lost replacement.
-create or replace function rdq._is_withdrawn(task_id uuid, life integer) returns boolean
-language plpgsql stable
--- Runs with the settings of its callers.
-as $$
-begin
-  return exists (
-    select
-    from rdq._withdrawals(task_id) w
-    -- A redrive overrules a withdrawal, and the id of a deleted task may be used again.
-    where (w.before -> 'redrive_count' = to_jsonb(coalesce(life, (select l.life from rdq.lease l where l.task_id = w.task_id)))) is not false
-      and (select t.created_at < w.at from rdq.task t where t.id = w.task_id)
+  parked constant uuid[] := array(
+    select x.task_id from rdq.dead x where x.lane_id = _lock_parked.lane_id and x.blocks and x.reason = 'BEHIND'
   );
+begin
+  return cardinality(parked)
+    = cardinality(array(select x.task_id from rdq.dead x where x.task_id = any (parked) for update skip locked));
 end
 $$;
 
@@ -9038,7 +9554,8 @@ $$;
 --
 --   A transaction has its number before it writes a ticket, and _not_past() makes the ticket due at most a second
 --   before that. A lease ends later still. So once all transactions that were running at some moment have ended, no
---   ticket can appear that is due more than a second before that moment.
+--   ticket can appear that is due more than a second before that moment. Only a task that was claimed ahead
+--   returns to an earlier time, which its lease keeps (place.sql). So the mark stays below those times too.
 --
 -- rdq.tick looks for the marks. A queue in which the search is quick has none. Only a clock that was set back could
 -- make a mark wrong, so a mark is valid for a minute, and every minute one search starts from the beginning.
@@ -9125,7 +9642,14 @@ begin
     if mark.bottom_at < moment - interval '1 minute' then
       mark.bottom_at := moment;
     end if;
-    select o.* into oldest from rdq._oldest(name, case when mark.bottom_at <> moment then mark end) o;
+    -- One statement, so that it sees a task that moves between a ticket and a lease. Without settled_at no mark rises.
+    select o.*, (
+      select p.place
+      from rdq._oldest_place(name, case when mark.bottom_at <> moment then least(mark.due_from, moment) end) p
+      where settled_at is not null
+    ) as place
+    into oldest
+    from rdq._oldest(name, case when mark.bottom_at <> moment then mark end) o;
     if oldest.laned_at < mark.laned_from then
       -- The mark was wrong, so claims may have taken lanes for empty.
       perform rdq._plan_sweep(name);
@@ -9136,7 +9660,7 @@ begin
       end if;
       continue;
     end if;
-    mark.due_from := least(oldest.due_at, coalesce(settled_at, mark.due_from));
+    mark.due_from := least(rdq._just_before(least(oldest.due_at, oldest.place)), coalesce(settled_at, mark.due_from));
     mark.expires_from := least(oldest.expires_at, coalesce(settled_at, mark.expires_from));
     mark.laned_from := least(oldest.laned_at, coalesce(settled_at, mark.laned_from));
     mark.turns_from := least(oldest.turn_at, coalesce(settled_at, mark.turns_from));
@@ -9507,7 +10031,7 @@ end
 $$;
 
 -- Buries the tasks of a claim that got no lease and were not put back: their deadline has passed or their budget is used up.
--- A dead letter that was out for an extra attempt is as it was.
+-- A dead letter that was out for an extra attempt is as it was. _bury() corrects the reason of a withdrawn task.
 create or replace function rdq._bury_unfit(tickets rdq.due[], moment timestamptz) returns void
 language plpgsql
 -- Runs with the settings of claim().
@@ -9581,6 +10105,7 @@ return length(runner) between 1 and 240 and length(coalesce(code_version, '')) <
 --
 -- Such a task has an ordinary lease, and nobody knows whether it has started. If its worker dies, it has vanished like any other.
 -- So only a task may wait for which that means no more than a delay: _queue_lets_wait() and _task_may_wait() decide.
+-- It keeps its place in the queue (place.sql), and its worker is told of a cancel (_announce_cancels).
 --
 -- No task is overtaken for that. The claim stops at the first task that may not wait, and takes nothing while rdq.claim has other
 -- work: a lane to serve, a lease to take back, or a worker to slow. The worker then runs out of tasks, and calls rdq.claim.
@@ -9705,10 +10230,12 @@ begin
     where (f.task_id in (select d.task_id from deleted d)) is true
   ),
   written as (
-    insert into rdq.lease (task_id, claim_token, queue, life, runner, code_version, claimed_at, expires_at, attempt_no, has_key)
+    insert into rdq.lease (
+      task_id, claim_token, queue, life, runner, code_version, claimed_at, expires_at, attempt_no, has_key, seq
+    )
     select
       t.task_id, t.claim_token, t.queue, 0, claim_ahead.runner, claim_ahead.code_version, t.claimed_at, t.claimed_at + t.lease,
-      t.next_no, false
+      t.next_no, false, rdq._place_as_seq(t.due_at)
     from taken t
   )
   select
@@ -9727,15 +10254,16 @@ It returns only tasks that a crash of the worker would merely delay. Such a task
 
 - has no lane, deadline or dedupe key, and was never redriven, resent by recovery or released
 - has at least three attempts left, and its last one did not end with an expired lease
-- is in a queue without `max_running`, whose `vanish_limit` is at least 3, and whose `ambiguous_attempts` and
-  `max_releases` are at least 2
+- is in a queue with `notify` and without `max_running`, whose `vanish_limit` is at least 3, and whose
+  `ambiguous_attempts` and `max_releases` are at least 2
 
 It stops at the first due task that is different. It returns nothing while one of the queues has a lane that is ready or
 a lease that has expired, or while the worker is slowed. So if it returns less than you asked for, call `rdq.claim`
 when a slot is free.
 
-Renew the leases of waiting tasks like any other. Release a task that you cannot start within a second or so, or
-whose queue is paused: the channel `rdq_pause` announces the name of such a queue.
+Renew the leases of waiting tasks like any other. Release a task that you cannot start within a second or so, whose
+queue the channel `rdq_pause` names, or whose id `rdq_cancel` names. Call this only while you listen on both. A task
+that is released without a delay, or whose lease expires, returns to its place in the queue.
 
 Errors: RD001, RD002, RD007, RD009, 55P03.';
 
@@ -9776,6 +10304,8 @@ create or replace function rdq._queue_lets_wait(settings rdq.queue) returns bool
 language sql immutable
 -- A task that waits would take the place of one that runs.
 return settings.max_running is null
+  -- The worker would not hear of a pause or a cancel.
+  and settings.notify
   -- One expired lease makes no task a suspect (suspect.sql).
   and settings.vanish_limit >= 3
   -- Here, no attempt may be in doubt that need not be.
@@ -9798,6 +10328,111 @@ return not has_deadline
   and attempts_left >= 3
   -- It is given back at most once, and never vanishes twice in a row without having started.
   and releases = 0 and vanished = 0;
+
+-- Tells the workers which of these cancelled leases were claimed ahead, so that the tasks do not start. Any role can
+-- listen, so it sends no claim token. A queue whose notify is off stays silent, or the cancel could not be prepared.
+create or replace function rdq._announce_cancels(leases rdq.lease[]) returns void
+language plpgsql
+-- Runs with the settings of _cancel_many().
+as $$
+declare
+  -- A payload must be shorter than 8,000 bytes, and an id takes 40.
+  ids_per_notice constant integer := 150;
+begin
+  perform rdq._notify('rdq_cancel', jsonb_build_object('queue', l.queue, 'task_ids', jsonb_agg(l.task_id))::text)
+  from unnest(leases) with ordinality l
+  where rdq._kept_place(l.lane_id, l.seq) is not null and (select q.notify from rdq.queue q where q.queue = l.queue)
+  group by l.queue, l.ordinality / ids_per_notice;
+end
+$$;
+
+-- Place: a task that was claimed ahead keeps its place in the queue, because it may never start in that worker.
+--
+-- Its lease has no lane, so lease.seq is free to hold the place: the due time of its ticket, in microseconds. If the
+-- lease is released without a delay, or expires, the task returns there. That happens once, because such a task is not
+-- claimed ahead again (_task_may_wait).
+--
+-- These are the only tickets that are written into the past. No low-water mark hides them, and that needs no lock: a
+-- search for the mark sees either the ticket or the lease of a task, and stays _just_before() both.
+
+-- Returns the lease.seq of a task that is claimed ahead; 0 for -infinity and null.
+create or replace function rdq._place_as_seq(due_at timestamptz) returns bigint
+language sql stable
+return (extract(epoch from greatest(due_at, 'epoch')) * 1000000)::bigint;
+
+-- Returns the due time that a lease keeps; null if it was not claimed ahead.
+create or replace function rdq._kept_place(lane_id uuid, seq bigint) returns timestamptz
+language sql stable
+return case when lane_id is null then timestamptz 'epoch' + seq * interval '1 microsecond' end;
+
+-- Returns the due time with which a task returns to its place. A whole backlog may have one run_at, and a new ticket
+-- with the same time would come last.
+create or replace function rdq._just_before(due_at timestamptz) returns timestamptz
+language sql stable
+return due_at - interval '1 microsecond';
+
+-- Moves the tasks of those leases that were claimed ahead back to their places, if they are due by due_by. The caller
+-- has just written their tickets with _conclude(), so no other transaction sees them yet.
+create or replace function rdq._return_to_places(leases rdq.lease[], due_by timestamptz) returns void
+language plpgsql
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  kept record;
+begin
+  -- One by one, because tickets with equal times are claimed in about the order in which they were written.
+  for kept in
+    -- The two bounds matter only if the clock was set back, or if an earlier release has set the mark.
+    select l.task_id, greatest(least(rdq._just_before(p.place), moment), w.due_from) as due_at
+    from unnest(leases) l
+    cross join lateral (select rdq._kept_place(l.lane_id, l.seq)) p (place)
+    cross join lateral (select w.due_from from rdq._low_water_marks(array[l.queue]) w limit 1) w
+    where p.place is not null
+    order by p.place, l.claimed_at, l.task_id
+  loop
+    update rdq.due d set due_at = kept.due_at where d.task_id = kept.task_id and (d.due_at <= due_by) is true;
+  end loop;
+end
+$$;
+
+-- Returns the earliest place that a lease of a queue keeps, from a low-water mark on unless that is null. No row if
+-- there is none.
+create or replace function rdq._oldest_place(queue text, due_from timestamptz) returns table (place timestamptz)
+language sql stable
+-- Inlined. Reads one entry of lease_by_place.
+as $$
+  select rdq._kept_place(l.lane_id, l.seq)
+  from rdq.lease l
+  where l.queue = _oldest_place.queue and l.lane_id is null and l.seq >= rdq._place_as_seq(due_from)
+  order by l.seq
+  limit 1
+$$;
+
+-- Moves the places of these leases up to the present front of their queues, so that a handler that runs for hours does
+-- not hold a low-water mark down. The caller has locked the leases.
+create or replace function rdq._advance_places(task_ids uuid[], queues text[]) returns void
+language plpgsql
+-- Runs with the settings of heartbeat().
+as $$
+declare
+  front record;
+begin
+  for front in
+    select w.queue, rdq._place_as_seq(least(o.due_at, clock_timestamp())) as seq
+    from rdq.low_water w
+    cross join lateral rdq._oldest(w.queue, w) o
+    where w.queue = any (queues)
+  loop
+    update rdq.lease l
+    set seq = front.seq
+    where l.task_id = any (task_ids) and (l.queue = front.queue and l.seq < front.seq) is true;
+  end loop;
+end
+$$;
 
 -- Take: chooses the tickets of a claim, and deletes them. Tickets that another transaction has locked are skipped.
 --
@@ -9952,7 +10587,8 @@ $$;
 -- and needs nobody to wake it. These functions run with the settings of claim().
 
 -- Returns those tasks of a claim that must not start now on this worker. It writes their new tickets, or leaves them to
--- _bury_unfit(). Each of them has vanished at its last attempt or has a dedupe key: the claim relies on that.
+-- _bury_unfit(), as it does a withdrawn task. Each of them has vanished at its last attempt or has a dedupe key: the
+-- claim relies on that.
 create or replace function rdq._keep_apart(tickets rdq.due[], runner text, queues text[], moment timestamptz) returns uuid[]
 language plpgsql
 as $$
@@ -9972,7 +10608,10 @@ begin
         select (select o.dedupe_key from rdq.task o where o.id = s.task_id)
         from rdq.stopping s
         where s.queue = any (queues collate "C") and s.expires_at > moment
-      )) is true as may_be_stopping
+      )) is true as may_be_stopping,
+      case when exists (select from rdq._withdrawal_marks(d.task_id)) then
+        rdq._is_withdrawn(d.task_id, d.life)
+      end as is_withdrawn
       from rdq.task t
       where t.id = d.task_id and t.dedupe_key is not null
       limit 1
@@ -9981,14 +10620,17 @@ begin
       select bool_or(h.task_id <> d.task_id) as has_others, bool_or(length(h.key_hash) > 32) as has_suffix
       from (select h.* from rdq._holders(d.queue, k.key_hash) h order by h.key_hash desc limit 2) h
     ) h
-    where k.may_be_stopping or h.has_others or h.has_suffix
+    where k.is_withdrawn or k.may_be_stopping or h.has_others or h.has_suffix
     order by d.queue, k.key_hash, d.due_at
   loop
-    if keyed.may_be_stopping or keyed.has_others or keyed.is_sent then
-      -- A letter that recovery has sent gives way to a withdrawal, and to a newer task by the rule of _duplicates().
+    if keyed.is_withdrawn then
+      needless := needless || keyed.task_id;
+      continue;
+    elsif keyed.may_be_stopping or keyed.has_others or keyed.is_sent then
+      -- A letter that recovery has sent gives way to a newer task, by the rule of _duplicates().
       if rdq._is_unfit(keyed.ticket, moment) or (
-        select rdq._is_withdrawn(keyed.task_id, keyed.life)
-          or (x.letter).blocks is not true and (rdq._is_key_held(keyed.queue, keyed.key_hash) or rdq._is_superseded(keyed.task_id))
+        select (x.letter).blocks is not true
+          and (rdq._is_key_held(keyed.queue, keyed.key_hash) or rdq._is_superseded(keyed.task_id))
         from rdq._extra(keyed.task_id, keyed.life) x
         where (x.letter).task_id is not null
       ) then
@@ -10962,7 +11604,8 @@ ids of the tasks that the caller still held.
 
 The history shows the attempt as `RELEASED`. It does not use up the budget, unless the task was released more than
 `max_releases` times since the last redrive. The task is due again after `delay`, which is at most one day;
-beyond `max_releases`, it waits at least as long as after a failure.
+beyond `max_releases`, it waits at least as long as after a failure. Without a delay, a task from `rdq.claim_ahead`
+returns to its place in the queue.
 
 Errors: RD002, RD007, 55P03.';
 
@@ -11000,6 +11643,8 @@ begin
   -- With a delay, a worker says that it cannot run the task, as when it lacks the handler.
   if delay > '0' then
     perform rdq._count_failures(leases);
+  else
+    perform rdq._return_to_places(leases, due_by => clock_timestamp());
   end if;
   if cardinality(leases) < cardinality(task_ids) then
     perform rdq._note_late(array_agg(g.task_id), array_agg(g.claim_token), array_agg('RELEASED'::text)),
@@ -11235,28 +11880,41 @@ as $$
 declare
   moment constant timestamptz := clock_timestamp();
   patterns constant text[] := case when not rdq._is_owner() then rdq._queue_patterns('worker') end;
+  -- No task that was claimed ahead waits for so long in a healthy worker.
+  long_run constant interval := '5 seconds';
   renewed bigint;
+  lagging uuid[];
+  their_queues text[];
 begin
   perform rdq._check_claims(task_ids, claim_tokens);
   perform rdq._check_lease(lease);
   -- Skips locked leases, because somebody is ending them, and waiting would hold up the others. Reads lease_pkey in the
   -- order of the ids, as _take_leases() does.
-  update rdq.lease l
-  set expires_at = greatest(l.expires_at, moment + coalesce(
-    heartbeat.lease, (select q.lease from rdq.queue q where q.queue = l.queue)
-  ))
-  where l.ctid = any (array(
-    select l.ctid
-    from rdq.lease l
-    where l.task_id = any (task_ids)
-      and ((l.task_id, l.claim_token) in (
-        select g.task_id, g.claim_token from unnest(task_ids, claim_tokens) as g (task_id, claim_token)
-      )) is true
-      -- A worker that has lost its right to this queue may still report, but can no longer renew its leases.
-      and rdq._permitted(l.queue, patterns)
-    for no key update skip locked
-  ));
-  get diagnostics renewed = row_count;
+  with renewal as (
+    update rdq.lease l
+    set expires_at = greatest(l.expires_at, moment + coalesce(
+      heartbeat.lease, (select q.lease from rdq.queue q where q.queue = l.queue)
+    ))
+    where l.ctid = any (array(
+      select l.ctid
+      from rdq.lease l
+      where l.task_id = any (task_ids)
+        and ((l.task_id, l.claim_token) in (
+          select g.task_id, g.claim_token from unnest(task_ids, claim_tokens) as g (task_id, claim_token)
+        )) is true
+        -- A worker that has lost its right to this queue may still report, but can no longer renew its leases.
+        and rdq._permitted(l.queue, patterns)
+      for no key update skip locked
+    ))
+    returning
+      l.task_id, l.queue, l.claimed_at < moment - long_run and rdq._kept_place(l.lane_id, l.seq) is not null as lags
+  )
+  select count(*), array_agg(r.task_id) filter (where r.lags), array_agg(r.queue) filter (where r.lags)
+  into renewed, lagging, their_queues
+  from renewal r;
+  if lagging is not null then
+    perform rdq._advance_places(lagging, their_queues);
+  end if;
   if renewed < cardinality(task_ids) then
     perform rdq._renew_slots(claim_tokens, lease, patterns);
   end if;
@@ -11623,6 +12281,8 @@ begin
   into endings, failures
   from generate_subscripts(leases, 1) n;
   return query select c.task_id, c.status from rdq._conclude(endings, failures) c;
+  -- Most tasks that were claimed ahead have not started, so they get no backoff.
+  perform rdq._return_to_places(leases, due_by => 'infinity');
 end
 $$;
 
@@ -15900,7 +16560,11 @@ begin
       from rdq._all_dead d
       where d.task_id = task.id
     )
-  ) || case when brief then '{}' else
+  ) || case
+    when task.dedupe_key is not null and rdq._is_withdrawn(task.id, state.redrive_count)
+      then jsonb '{"withdrawn": true}'
+    else '{}'
+  end || case when brief then '{}' else
     rdq._payload_fields(task.queue, task.payload) || rdq._guarded_fields(task, state.redrive_count) || jsonb_build_object(
       'attempts', (
         select coalesce(jsonb_agg(jsonb_build_object(
@@ -16165,7 +16829,7 @@ begin
     "content_type": "string", "headers": "object", "lane": "string?", "seq": "whole number?", "max_attempts": "count?",
     "dedupe_key": "string?", "created_at": "time", "run_at": "time?", "give_up_at": "time?", "status": "string",
     "redrive_count": "count", "next_attempt_at": "time?", "deadline_at": "time?", "attempts": "array", "dead": "object?",
-    "edited": "object?", "origin": "object?"}');
+    "edited": "object?", "origin": "object?", "withdrawn": "boolean?"}');
   perform rdq._check_kinds(format('attempts[%s].', a.ordinality - 1), a.value, '{
     "attempt_no": "count", "life": "count", "outcome": "string", "error_class": "string?", "error_type": "string?",
     "message": "string?", "stack": "string?", "runner": "string?", "code_version": "string?", "started_at": "time?",
@@ -16346,6 +17010,10 @@ begin
   if envelope -> 'origin' <> 'null' then
     insert into rdq.origin (task_id, likeness, content)
     values (id, rdq._enveloped_bytes(envelope, '{origin,likeness}'), rdq._enveloped_bytes(envelope, '{origin,content}'));
+  end if;
+  if envelope -> 'withdrawn' = 'true' and envelope ->> 'dedupe_key' is not null then
+    -- It may have been exported before it was cancelled. An open mark lets a tick see to that.
+    perform rdq._mark_withdrawn(id, life => null);
   end if;
   if status = 'PENDING' then
     perform rdq._schedule(array[rdq._new_ticket(
@@ -19448,7 +20116,8 @@ declare
   bytes bigint := 0;
 begin
   for place in 1 .. cardinality(task_ids) loop
-    documents[place] := rdq._document(task_ids[place]);
+    -- Every task of rdq.guard has this header, so it explains no failure.
+    documents[place] := rdq._document(task_ids[place]) #- '{headers,rdq_settings}';
     bytes := bytes + pg_column_size(documents[place]);
     exit when bytes > 2097152 and place >= 20;
   end loop;
@@ -21788,6 +22457,92 @@ begin
 end
 $$;
 
+-- Groups: names the Kafka consumer groups whose letters would be presumed a success without their reading them.
+--
+-- A trip usually waits for the group that failed. With consumer_groups, or on a retry topic, it waits for other groups.
+-- That is right if they work for the group that failed, as a retry group or a renamed one does. It is wrong if two
+-- applications share a dead-letter topic. Kafka cannot tell these apart, so a person is told, and nothing is withheld.
+
+create or replace function rdq.source_groups(queue text, awaited text[]) returns void
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+as $$
+declare
+  max_groups constant integer := 1000;
+  max_name_length constant integer := 255;
+begin
+  perform rdq._require('worker', queue), rdq._queue(queue);
+  update rdq.source s
+  set awaited_groups = array(
+    select distinct left(g.name, max_name_length) from unnest(awaited) g (name) where g.name is not null
+    order by 1 limit max_groups
+  )
+  where s.queue = source_groups.queue collate "C";
+end
+$$;
+
+comment on function rdq.source_groups(text, text[]) is
+'Says for which consumer groups a source waits. Their reading counts whichever group has failed, so give none if each
+trip waits for the group of its letter. The dry run of a redrive names any other group among its letters.
+Errors: RD001, RD007, 55P03.';
+
+create or replace function rdq.group_warnings(queue text, next_groups text[] default null) returns text[]
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  max_letters constant integer := 10000;
+begin
+  perform rdq._require('worker', queue), rdq._queue(queue);
+  return rdq._group_warnings(queue, stride => 1, letter_groups => array(
+    select unnest(next_groups)
+    union all
+    select (select t.headers ->> 'group' from rdq.task t where t.id = d.task_id)
+    from rdq._newest_dead(jsonb_build_object('queue', group_warnings.queue), null, max_letters) d
+  ));
+end
+$$;
+
+comment on function rdq.group_warnings(text, text[]) is
+'Names the groups whose letters no trip waits for. It returns a sentence for each of the twenty largest that are not in
+`rdq.source_groups`, from the newest 10,000 dead letters. `next_groups` adds the group of each letter that is still at
+the broker. Errors: RD001, RD007.';
+
+-- Returns a sentence for each of the largest groups that a source does not wait for. letter_groups has the group of one
+-- letter in every stride.
+create or replace function rdq._group_warnings(queue text, letter_groups text[], stride integer) returns text[]
+language plpgsql stable
+as $$
+declare
+  max_sentences constant integer := 20;
+  awaited constant text[] := (
+    select s.awaited_groups from rdq.source s where s.queue = _group_warnings.queue collate "C" and s.returns
+  );
+begin
+  return array(
+    select concat(case when stride > 1 then 'about ' end, stride * count(*), ' ', format(
+      rdq._inflected(
+        '{letter is|letters are} from the group %1$s, but success is presumed after a read by %2$s. '
+        'If that does not do the work of %1$s, add %1$s to consumer_groups, or give it a source of its own',
+        stride * count(*)
+      ),
+      rdq._one_line(g.name), rdq._one_line(array_to_string(awaited, ', '))
+    ))
+    from unnest(letter_groups) g (name)
+    -- Spring names the groups of its retry topics after the main one.
+    where awaited <> '{}' and g.name <> all (awaited) and split_part(g.name, '-retry', 1) <> all (awaited)
+    group by g.name
+    order by count(*) desc, g.name collate "C"
+    limit max_sentences
+  );
+end
+$$;
+
 -- Comebacks: a returned message that fails again joins its task.
 --
 -- Frameworks copy incoming headers to other messages, so a marker alone proves nothing, and some brokers drop it. A letter
@@ -23331,7 +24086,7 @@ $$;
 -- Makes redriven letters that are due together due in the order in which they came.
 create or replace function rdq._in_source_order(tickets rdq._ticket[]) returns rdq._ticket[]
 language plpgsql stable
--- Runs with the settings of _redrive().
+-- Runs with the settings of _redrive_letters().
 as $$
 begin
   if not exists (select from rdq.source) or not exists (select from rdq.source s where s.queue = any (array(select t.queue from unnest(tickets) t))) then
@@ -23610,13 +24365,14 @@ begin
     array_agg(r.task_id) filter (where r.skipped is null), array_agg(r.task_id) filter (where r.skipped is not null),
     array_agg(r.skipped) filter (where r.skipped is not null)
   into moved, refused, reasons
-  from rdq._redrive(
+  from rdq._redrive_letters(
     task_ids,
     case when run.per_second is not null or run.next_due_at > clock_timestamp() then
       array(select start_at + coalesce(rdq._periods(n, run.per_second), '0') from generate_series(0, cardinality(task_ids) - 1) n)
     end,
     died_until => run.began_at, redrive_id => run.run_id, to_queue => run.to_queue, to_handler => run.to_handler,
-    to_handler_version => run.to_handler_version, out_of_order => run.out_of_order
+    to_handler_version => run.to_handler_version, out_of_order => run.out_of_order,
+    overrules_until => rdq._overrules_until(run)
   ) r;
   perform rdq._apply_edits(run, moved) where run.edit is not null and moved is not null;
 end
@@ -24010,7 +24766,8 @@ takes a broker''s letter whose success was only presumed. Letters that are parke
 To redrive one that has followed is no error. They stay if you change the task or its times, because they may need that change too.
 
 - `payload`, `content_type`, `headers`: replace those of the task. What you leave out stays the same, so give the
-  content type too if the new payload has another one. The audit keeps the old and the new values.
+  content type too if the new payload has another one. The audit keeps the old and the new values. The header
+  `rdq_settings` stays unless you give another.
 - `patch`: instead of `payload`, a JSON merge patch (RFC 7396): its members replace those of the payload, and null
   removes one. All else stays, also what is hidden from you. Neither may contain `"[rdq:redacted]"`.
 - `run_at`: the earliest start
@@ -24065,7 +24822,7 @@ begin
   perform rdq._restore(array[task.id])
   where rdq._lock_ticket('rdq.archived', (select a.ctid from rdq.archived a where a.task_id = task.id), task.id);
   perform rdq._retract(task.id), rdq._recall(array[task.id]);
-  -- _redrive() skips locked rows, but a task that was named is waited for.
+  -- _redrive_letters() skips locked rows, but a task that was named is waited for.
   if not rdq._lock_ticket('rdq.dead', (
     select d.ctid
     from rdq.dead d
@@ -24084,8 +24841,8 @@ begin
   payload := coalesce(rdq._patched(task, patch), rdq._framed_like(task.payload, payload));
   perform rdq._check_redriven(task, to_queue, payload, content_type, headers, run_at, give_up_at);
   select r.* into answer
-  from rdq._redrive(
-    array[task.id], array[run_at], give_up_at,
+  from rdq._redrive_letters(
+    array[task.id], array[run_at], give_up_at, overrules_until => 'infinity',
     to_queue => to_queue, to_handler => to_handler, to_handler_version => to_handler_version, out_of_order => out_of_order
   ) r;
   if answer.skipped = 'out_of_order' then
@@ -24214,8 +24971,9 @@ $$;
 -- Moves dead letters back to rdq.due, to another queue or handler if one is given. Every redrive goes through this
 -- function. The result says why a dead letter was skipped: key_held, a live task has its dedupe key; no_span, it was
 -- submitted after its own deadline and no other is given; out_of_order, its strict lane has not waited for it;
--- locked, by another transaction. Tasks that are not dead are not returned.
-create or replace function rdq._redrive(
+-- withdrawn, unless that was before overrules_until; locked, by another transaction.
+-- Tasks that are not dead are not returned.
+create or replace function rdq._redrive_letters(
   task_ids uuid[],
   run_ats timestamptz[],
   give_up_at timestamptz default null,
@@ -24224,7 +24982,8 @@ create or replace function rdq._redrive(
   to_queue text default null,
   to_handler text default null,
   to_handler_version text default null,
-  out_of_order boolean default false
+  out_of_order boolean default false,
+  overrules_until timestamptz default '-infinity'
 ) returns table (task_id uuid, due_at timestamptz, life integer, skipped text)
 language plpgsql
 set enable_seqscan = off
@@ -24241,6 +25000,8 @@ declare
   without_span uuid[];
   key_held uuid[] := '{}';
   misordered uuid[] := '{}';
+  withdrawn uuid[] := '{}';
+  overruled rdq._ticket[];
   staying uuid[];
   due_again rdq._ticket[];
   any_strict boolean;
@@ -24261,7 +25022,8 @@ begin
       array_agg(d.ctid), array_agg(d.task_id),
       array_agg(rdq._new_ticket(
         d.task_id, d.queue, d.start_at, d.life + 1,
-        coalesce(_redrive.give_up_at, case when t.span > interval '0' then d.start_at + t.span end), d.lane_id, d.seq
+        coalesce(_redrive_letters.give_up_at, case when t.span > interval '0' then d.start_at + t.span end),
+        d.lane_id, d.seq
       )),
       array_agg(d.task_id) filter (where t.has_key), array_agg(d.task_id) filter (where t.span <= interval '0'),
       array_agg(distinct coalesce(to_queue collate "C", d.queue))
@@ -24295,9 +25057,23 @@ begin
     misordered := array(select l.id from unnest(locked) l (id) where l.id <> all (without_span) and rdq._is_out_of_order(l.id, to_queue, to_handler));
   end if;
   if keyed is not null then
-    key_held := rdq._duplicates(array(select unnest(keyed) except select unnest(without_span || misordered)), to_queue);
+    -- This snapshot is newer than the locks, so it has the mark of each withdrawal that has locked one of the letters.
+    select
+      coalesce(array_agg(d.task_id) filter (where w.at > overrules_until), '{}'),
+      array_agg(d) filter (where w.at <= overrules_until)
+    into withdrawn, overruled
+    from unnest(due_again) d
+    cross join lateral rdq._withdrawn_at(d.task_id, d.life - 1) w (at)
+    where (d.task_id in (select unnest(keyed) except select unnest(without_span))) is true;
+    misordered := array(select unnest(misordered) except select unnest(withdrawn));
+    key_held := rdq._duplicates(
+      array(select unnest(keyed) except select unnest(without_span || misordered || withdrawn)), to_queue
+    );
+    perform rdq._close_withdrawal(d.task_id, d.life - 1)
+    from unnest(overruled) d
+    where d.task_id <> all (key_held || misordered);
   end if;
-  staying := key_held || without_span || misordered;
+  staying := key_held || without_span || misordered || withdrawn;
   if staying <> '{}' then
     due_again := (select array_agg(d) from unnest(due_again) d where d.task_id <> all (staying));
   end if;
@@ -24306,7 +25082,8 @@ begin
     delete from rdq.dead d where d.ctid = any (ctids) and d.task_id <> all (staying) returning d as letter, d.task_id, d.life
   )
   insert into rdq.redriven (task_id, life, redrive_id, sent_at, letter, route)
-  select d.task_id, d.life + 1, _redrive.redrive_id, moment, d.letter, case when num_nonnulls(to_queue, to_handler, to_handler_version) > 0 or any_by_handler then (
+  select d.task_id, d.life + 1, _redrive_letters.redrive_id, moment, d.letter, case
+  when num_nonnulls(to_queue, to_handler, to_handler_version) > 0 or any_by_handler then (
     select jsonb_build_object(
       'handler_version', t.handler_version, 'first_handler', t.first_handler, 'lane', t.lane, 'has_left', num_nonnulls(to_queue, to_handler) > 0
     )
@@ -24314,7 +25091,7 @@ begin
     where t.id = d.task_id
   ) end
   from taken d
-  where _redrive.redrive_id is not null;
+  where _redrive_letters.redrive_id is not null;
   if num_nonnulls(to_queue, to_handler, to_handler_version) > 0 or any_by_handler then
     due_again := rdq._reroute(due_again, to_queue, to_handler, to_handler_version);
   end if;
@@ -24331,6 +25108,8 @@ begin
     union all
     select l.task_id, null, null, 'out_of_order' from unnest(misordered) l (task_id)
     union all
+    select w.task_id, null, null, 'withdrawn' from unnest(withdrawn) w (task_id)
+    union all
     select o.task_id, null, null, 'locked'
     from (
       select unnest(task_ids) as task_id except select unnest(locked)
@@ -24345,7 +25124,7 @@ $$;
 create or replace function rdq._reroute(tickets rdq._ticket[], to_queue text, to_handler text, to_handler_version text)
 returns rdq._ticket[]
 language plpgsql
--- Runs with the settings of _redrive().
+-- Runs with the settings of _redrive_letters().
 as $$
 begin
   -- A strict lane goes on when its dead head leaves.
@@ -24500,6 +25279,7 @@ comment on function rdq.cancel(uuid, text) is
 'Cancels a task that is `PENDING` or `IN_FLIGHT`: it becomes a dead letter with the reason `CANCELLED`. A worker
 that is running it loses its claim: the next heartbeat says so, and its report is stale. Until that report, or
 until the lease ends, the handler still counts for limits and strict order. `rdq.start_run` cancels many.
+A runner that has only claimed it ahead is notified, and does not start it.
 It also takes a dead letter that recovery may still send, which then stays dead. Any other dead letter is refused.
 
 Errors: RD003, RD004, RD007, RD010.';
@@ -24534,7 +25314,7 @@ begin
   ) l;
   if held is not null then
     leases := rdq._take_leases(held, tokens);
-    perform rdq._keep_slots(leases);
+    perform rdq._keep_slots(leases), rdq._announce_cancels(leases);
   end if;
   perform rdq._recall(out_ids) where out_ids <> '{}';
   with taken as (
@@ -24789,6 +25569,7 @@ declare
   dead uuid[];
   succeeded uuid[];
   stacks text[];
+  keyed uuid[];
 begin
   while place <= cardinality(ids) loop
     exit when place > 1 and clock_timestamp() > least(until, slow_at + place * interval '1 ms');
@@ -24846,7 +25627,13 @@ begin
       delete from rdq.trip p where p.task_id = any (dead || succeeded);
     end if;
     delete from rdq.edited e where e.task_id = any (dead || succeeded);
-    delete from rdq.task t where t.id = any (dead || succeeded);
+    with gone as (
+      delete from rdq.task t where t.id = any (dead || succeeded) returning t.id, t.dedupe_key is not null as has_key
+    )
+    select array_agg(g.id) into keyed from gone g where g.has_key;
+    if keyed is not null then
+      perform rdq._forget_withdrawals(keyed);
+    end if;
   end loop;
   if stacks is not null then
     perform rdq._collect_stacks(stacks);
@@ -25069,7 +25856,9 @@ begin
     perform rdq._renew_idempotency_key(edited, payload);
     edited.payload := coalesce(payload, was.payload);
     edited.content_type := coalesce(content_type, was.content_type);
-    edited.headers := coalesce(headers, was.headers);
+    -- Without its rdq_settings, the same payload could mean another date (see handlers/input_settings.sql).
+    edited.headers := jsonb_strip_nulls(jsonb_build_object('rdq_settings', was.headers -> 'rdq_settings'))
+      || coalesce(headers, was.headers);
     update rdq.task t
     set payload = edited.payload,
       first_payload_hash = coalesce(t.first_payload_hash, sha256(nullif(t.payload, edited.payload))),
@@ -25196,6 +25985,7 @@ begin
   with task as materialized (
     select
       g.id, t.handler, rdq._lane_id(t.queue, t.lane) as lane_id, l.life, t.seq, x.letter, d.due_at, f.failure, o.own, x.is_out, t.noted,
+      case when t.has_key then rdq._is_withdrawn(g.id, l.life) end as is_withdrawn,
       t.has_key and (settings.lane_order <> 'strict' or t.lane is null) and (x.letter).task_id is not null as may_be_stale,
       coalesce((x.letter).dead_at, (o.own).finished_at) as since,
       case when d.life is not null then d.give_up_at else least(rdq._deadline(l.life, t.give_up_at, f.failure), (
@@ -25232,6 +26022,7 @@ begin
     t.id,
     case
       when t.life is null then 'gone'
+      when t.is_withdrawn then 'never'
       when rdq._left_out(goes_back, t.noted, t.letter, t.failure) is not null then 'never'
       when not rdq._recovers(
         settings, t.letter, t.failure, t.since >= oldest, t.give_up_at <= moment, settings.ambiguous_attempts = 1 and exists (
@@ -26097,6 +26888,8 @@ begin
         when num_nonnulls(run.to_queue, run.to_handler) = 0
           and (d.blocks and d.queue = any (waiting_queues) or d.lane_id is null and d.queue <> all (laned_queues))
         then false
+        -- It will be skipped.
+        when rdq._withdrawn_at(d.task_id, d.life) > rdq._overrules_until(run) then false
         else rdq._is_out_of_order(d.task_id, run.to_queue, run.to_handler)
       end
     having count(*) > 0;
@@ -26178,13 +26971,17 @@ begin
         least(stride * count(*) filter (
           where t.dedupe_key is not null and (d.blocks and d.queue = coalesce(run.to_queue, d.queue)) is not true
             and rdq._is_key_held(coalesce(run.to_queue, d.queue), rdq._key_hash(t.dedupe_key))
-        ), run.matched) as key_held
+        ), run.matched) as key_held,
+        least(stride * count(*) filter (where t.withdrawn_at > rdq._overrules_until(run)), run.matched) as withdrawn,
+        least(stride * count(*) filter (where t.withdrawn_at <= rdq._overrules_until(run)), run.matched) as overruled
       from (
-        select d.task_id, d.queue, d.blocks from rdq._letters_of(run, selection, task_ids) d
+        select d.task_id, d.queue, d.life, d.blocks from rdq._letters_of(run, selection, task_ids) d
         where uuid_hash_extended(d.task_id, 0) % stride = 0 offset 0
       ) d
       cross join lateral (
-        select t.give_up_at, t.dedupe_key, rdq._span(t.give_up_at, t.run_at, t.created_at) as span
+        select t.give_up_at, t.dedupe_key, rdq._span(t.give_up_at, t.run_at, t.created_at) as span, case
+          when t.dedupe_key is not null and exists (select from rdq.withdrawal) then rdq._withdrawn_at(t.id, d.life)
+        end as withdrawn_at
         from rdq.task t
         where t.id = d.task_id
         limit 1
@@ -26221,6 +27018,8 @@ begin
         (c.ambiguous, null, 'failed as AMBIGUOUS: {its|their} work may have been done already, and a redrive may do it again'),
         (c.same_version, null, 'died under code version %s, which is still the newest that was seen'),
         (s.key_held, about, '{has|have} a dedupe key that a live task has now: {it|they} will be skipped'),
+        (s.withdrawn, about, '{was|were} withdrawn and will be skipped: to redrive {it|them}, select {it|them} by id'),
+        (s.overruled, about, '{was|were} withdrawn by {its|their} producer, and may run after a replacement'),
         (s.too_late, about,
           'had a deadline that has passed: {it|each} gets as much time again; check that a late result is still useful'),
         (s.short_span, about,
@@ -26230,6 +27029,44 @@ begin
           '{was|were} submitted after {its|their} own deadline: {it|they} will be skipped; redrive {it|each} with rdq.redrive and a give_up_at')
     ) w (count, about, words)
     where w.count > 0
+  );
+end
+$$;
+
+-- Warns of tasks whose worker has reported a success after it had lost its claim, since their last redrive. retrying
+-- are the selected tasks that are not dead.
+create or replace function rdq._late_success_warnings(run rdq.run, task_ids uuid[], retrying uuid[]) returns text[]
+language plpgsql stable
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+declare
+  selection constant jsonb := rdq._criteria(run);
+  -- Samples as _letter_warnings() does.
+  stride constant integer := greatest(ceil(run.matched / 10000.0), 1);
+  late bigint;
+begin
+  select least(stride * count(*), run.matched) into late
+  from (
+    select t.*
+    from (
+      select d.task_id, d.life from rdq._letters_of(run, selection, task_ids) d
+      union all
+      select g.id, (select d.life from rdq.due d where d.task_id = g.id) from unnest(retrying) g (id)
+    ) t
+    where uuid_hash_extended(t.task_id, 0) % stride = 0
+    offset 0
+  ) t
+  cross join lateral (
+    select from rdq.attempt a where a.task_id = t.task_id and a.life = t.life and a.late_outcome = 'SUCCEEDED' limit 1
+  ) a;
+  return array(
+    select concat(case when stride > 1 then 'about ' end, late, rdq._inflected(
+      ' {has|have} in fact succeeded late, after a cancel or an expired lease: a redrive does {its|their} work again',
+      late
+    ))
+    where late > 0
   );
 end
 $$;
@@ -26321,7 +27158,7 @@ begin
   end if;
   return array(
     with letter as materialized (
-      select s.queue, t.destination, t.guessed, t.is_copy, t.hides_group, t.record
+      select d.task_id, s.queue, t.destination, t.guessed, t.is_copy, t.hides_group, t.record
       from (select d.task_id, d.queue from rdq._letters_of(run, selection, task_ids) d where uuid_hash_extended(d.task_id, 0) % stride = 0 offset 0) d
       join rdq.source s on s.queue = coalesce(run.to_queue, d.queue)
       left join lateral (
@@ -26359,6 +27196,15 @@ begin
       ) d (words)
       where d.words is not null and l.destination is not null
       group by l.queue, d.words
+      union all
+      -- Letters whose stored destination is outdated count too, since they are sent to today's.
+      select s.queue, 0, unnest(rdq._group_warnings(s.queue, stride => stride, letter_groups => array(
+        select (select t.headers ->> 'group' from rdq.task t where t.id = l.task_id)
+        from letter l
+        where l.queue = s.queue
+      )))
+      from rdq.source s
+      where s.awaited_groups <> '{}' and s.queue in (select w.queue from way w)
       union all
       select s.queue, 0, unnest(s.findings) from rdq.source s where s.returns and s.queue in (select w.queue from way w)
       union all
@@ -26399,8 +27245,9 @@ comment on function rdq.preview_run(text, jsonb, jsonb, uuid[], jsonb[], jsonb[]
 - `matched`: how many tasks it would take; `states` counts them by state
 - `groups`: their hundred largest causes, each with its most frequent messages and lanes. For dead letters that a filter selects the
   counts are exact; otherwise they are estimated from 2,000 tasks.
-- `warnings`: about tasks that are left out, that would probably die again, or that another run is about to take. Beyond
-  10,000 tasks, those about deadlines, dedupe keys and brokers are estimated from a sample of that size.
+- `warnings`: about tasks that are left out, that would probably die again, that have succeeded late, or that another run
+  is about to take. Beyond 10,000 tasks, those about deadlines, dedupe keys, late successes and brokers
+  are estimated from a sample of that size.
 - `seen_at`: give it to the start, with `matched` as `seen_count`
 
 Errors: those of `rdq.start_run`.';
@@ -26466,6 +27313,7 @@ begin
   end if;
   warnings := rdq._rival_warnings(run, task_ids, chosen) || case run.verb
     when 'redrive' then rdq._broker_warnings(run, task_ids) || rdq._letter_warnings(run, task_ids, classes) || rdq._edit_warnings(run, task_ids)
+      || rdq._late_success_warnings(run, task_ids, retrying)
       || case when states ? 'retrying' then rdq._retry_warnings(retrying) end || array(
       select 'nothing guards this redrive: if the fix did not work, it may send them all before it halts; slow start would try ten'
       where run.is_open and run.matched > 10
@@ -26792,7 +27640,8 @@ return (select coalesce(sum(c.value::bigint), 0) from jsonb_each(counts) c);
 create or replace function rdq._audited_counts(run rdq.run) returns jsonb
 language sql stable
 return case run.verb
-  when 'redrive' then '{"key_held": 0, "no_span": 0}' || (run.skipped_why - '{changed,out_of_order}'::text[]) || jsonb_build_object(
+  when 'redrive' then '{"key_held": 0, "no_span": 0}'
+  || (run.skipped_why - '{changed,out_of_order,withdrawn}'::text[]) || jsonb_build_object(
     'no_longer_dead', rdq._sum(run.skipped_why - '{key_held,no_span}'::text[]),
     'state', run.state, 'matched', run.matched, 'sent', run.done, 'succeeded', run.succeeded, 'died', run.died, 'cancelled', run.cancelled
   )
@@ -28722,7 +29571,7 @@ comment on function rdq.run_status(uuid) is
   `lanes`, `queue_paused`, `locks`, `outcomes` or `no_tick`. A halted one has `too_many_failing`, `too_many_died`, `behind_dead`,
   `in_doubt`, `target_gone`, `trial_failed` or `trial_cancelled`. After a pause or cancel, the sentence is the operator''s reason.
 - `skipped_why`: `changed` by somebody else; `key_held`, because a live task has the dedupe key; `no_span`, because the task was submitted
-  after its own deadline; `out_of_order`; or `blocking` a strict lane
+  after its own deadline; `withdrawn` by its producer; `out_of_order`; or `blocking` a strict lane
 - `max_out`: how many tasks its window lets out, or null if that is open
 - `held_up_by`: what keeps its tasks from starting, with the causes of `rdq.lanes`, such as `{"breaker": 20}`. It looks at 200 tasks.
 - `cause`: what it was started for, as `rdq.cause_name` gives it
@@ -30997,7 +31846,8 @@ begin
         again_in := least(again_in, rdq._next_step_in(step.run, handled));
       when 'leases' then
         handled := handled + (select count(*) from rdq._reclaim(max_tasks - handled, scope, spare));
-        perform rdq._forget_slots(max_tasks, scope), rdq._forget_spared(scope), rdq._forget_streaks(scope);
+        perform rdq._forget_slots(max_tasks, scope), rdq._forget_spared(scope), rdq._forget_streaks(scope),
+          rdq._finish_withdrawals(max_tasks, scope);
       when 'deadlines' then handled := handled + rdq._give_up(max_tasks - handled, scope);
       when 'retention' then
         select handled + r.total, r.bytes_left into handled, bytes_left from rdq._retain_queue(subject, max_tasks - handled, bytes_left) r;
@@ -31097,6 +31947,7 @@ comment on function rdq.tick(integer, text[], interval) is
 'Does one step of the periodic work. Workers call it every few seconds, through `rdq.upkeep`. It
 
 - takes back tasks whose leases have expired,
+- cancels withdrawn tasks whose attempts ended before their withdrawal committed,
 - makes dead letters of waiting tasks whose deadline has passed,
 - probes the causes of the queues that have `recover`, and starts a run for one that is over,
 - continues the runs of the caller''s queues: one redrive, and one of another verb,
@@ -31587,24 +32438,369 @@ begin
 end
 $$;
 
+-- Convert: how the values of a payload become the arguments of a handler, and which of them cannot.
+--
+-- jsonb_to_record() converts them, but it is not quite the inverse of to_jsonb(). That writes a type with its cast to
+-- json, as an hstore to an object, while jsonb_to_record() reads only the type's text. So such values are turned into
+-- their text first. The stored payload stays as it is.
+--
+-- These functions have no search_path of their own: a cast or the check of a domain must find what the handler would.
+-- A message names arguments, columns and types, and never a value.
+
+-- Returns the arguments in the form that jsonb_to_record() reads.
+create or replace function rdq._arguments_as_input(function_id oid, arguments jsonb) returns jsonb
+language plpgsql
+as $$
+declare
+  declared record;
+begin
+  select p.proargnames as names, p.proargtypes as types, p.pronargs as count into declared
+  from pg_catalog.pg_proc p
+  where p.oid = function_id;
+  for place in 1 .. coalesce(declared.count, 0) loop
+    -- An oidvector counts from 0.
+    continue when rdq._is_built_in(declared.types[place - 1]) or not arguments ? declared.names[place];
+    arguments := arguments || pg_catalog.jsonb_build_object(
+      declared.names[place], rdq._as_input(arguments -> declared.names[place], declared.types[place - 1])
+    );
+  end loop;
+  return arguments;
+end
+$$;
+
+-- Returns a value of a type in the form that jsonb_to_record() reads. It follows domains, arrays and rows.
+create or replace function rdq._as_input(value jsonb, type_id oid) returns jsonb
+language plpgsql strict
+as $$
+declare
+  shape constant text := pg_catalog.jsonb_typeof(value);
+  its_type record;
+begin
+  if rdq._is_built_in(type_id) or shape = 'null' then
+    return value;
+  end if;
+  select t.typname, t.typtype, t.typbasetype, t.typelem, t.typrelid into its_type
+  from pg_catalog.pg_type t
+  where t.oid = type_id;
+  if its_type.typbasetype <> 0 then
+    return rdq._as_input(value, its_type.typbasetype);
+  elsif its_type.typelem <> 0 and shape = 'array' then
+    if not rdq._has_json_cast(its_type.typelem) then
+      return value;
+    end if;
+    -- An array in an array is a further dimension.
+    return pg_catalog.to_jsonb(array (
+      select rdq._as_input(
+        e.item, case pg_catalog.jsonb_typeof(e.item) when 'array' then type_id else its_type.typelem end
+      )
+      from pg_catalog.jsonb_array_elements(value) e (item)
+    ));
+  elsif its_type.typrelid <> 0 and shape = 'object' then
+    return value || (
+      select coalesce(pg_catalog.jsonb_object_agg(a.attname, rdq._as_input(value -> a.attname, a.atttypid)), '{}')
+      from pg_catalog.pg_attribute a
+      where a.attrelid = its_type.typrelid and a.attnum > 0 and not rdq._is_built_in(a.atttypid) and value ? a.attname
+    );
+  elsif its_type.typname = 'hstore' and its_type.typtype = 'b' then
+    return case shape when 'object' then pg_catalog.to_jsonb(rdq._hstore_text(value)) else value end;
+  elsif exists (
+    select from pg_catalog.pg_cast c where c.castsource = type_id and c.casttarget = 'pg_catalog.json'::regtype
+  ) then
+    return rdq._cast_back(value, type_id);
+  end if;
+  return value;
+end
+$$;
+
+-- Tells whether a type has a cast to json, or holds such a type in a domain, an array or a row.
+create or replace function rdq._has_json_cast(type_id oid) returns boolean
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  if rdq._is_built_in(type_id) then
+    return false;
+  end if;
+  return (
+    select exists (select from pg_cast c where c.castsource = t.oid and c.casttarget = 'json'::regtype)
+      or rdq._has_json_cast(t.typbasetype) or rdq._has_json_cast(t.typelem) or exists (
+        select from pg_attribute a where a.attrelid = t.typrelid and a.attnum > 0 and rdq._has_json_cast(a.atttypid)
+      )
+    from pg_type t
+    where t.oid = type_id
+  );
+end
+$$;
+
+-- Returns the text of the hstore that has the members of an object. The extension has no cast from json.
+create or replace function rdq._hstore_text(members jsonb) returns text
+language plpgsql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  special constant text := E'["\\\\]';
+  escaped constant text := E'\\\\\\&';
+begin
+  return array_to_string(array(
+    select '"' || regexp_replace(m.key, special, escaped, 'g') || '"=>'
+      || coalesce('"' || regexp_replace(m.value, special, escaped, 'g') || '"', 'NULL')
+    from jsonb_each_text(members) m
+  ), ',');
+end
+$$;
+
+-- Undoes the cast to json of a scalar type, and returns its text as a JSON string. If there is no way back, it returns
+-- the value, which the type may read by itself.
+create or replace function rdq._cast_back(value jsonb, type_id regtype) returns jsonb
+language plpgsql
+as $$
+declare
+  kind constant "char" := (select t.typtype from pg_catalog.pg_type t where t.oid = type_id);
+  source constant regtype := (
+    select pg_catalog.max(c.castsource)
+    from pg_catalog.pg_cast c
+    where c.casttarget = type_id and c.castsource in ('pg_catalog.json'::regtype, 'pg_catalog.jsonb'::regtype)
+  );
+  its_text text;
+begin
+  if pg_catalog.jsonb_typeof(value) = 'string' then
+    -- A producer may give the text itself, and rdq.submit_row does for a type whose cast it does not trust.
+    begin
+      perform rdq._convert(value, type_id, -1);
+      return value;
+    exception when data_exception or syntax_error or internal_error then
+      null;
+    end;
+  end if;
+  if source is not null then
+    execute pg_catalog.format('select pg_catalog.concat($1::%s::%s)', source, type_id) into its_text using value;
+  elsif kind = 'e' then
+    execute pg_catalog.format(
+      'select pg_catalog.min(pg_catalog.concat(e)) from pg_catalog.unnest(pg_catalog.enum_range(null::%s)) e '
+      'where pg_catalog.to_jsonb(e) = $1 having pg_catalog.count(*) = 1', type_id
+    ) into its_text using value;
+  elsif kind = 'r' then
+    -- The array [1, 5] would pass for the text of a range that includes both bounds.
+    raise data_exception using message = pg_catalog.format('type %s has no cast from json', type_id);
+  end if;
+  return coalesce(pg_catalog.to_jsonb(its_text), value);
+end
+$$;
+
+-- Converts one value as jsonb_to_record() does, only to raise its error.
+create or replace function rdq._convert(value jsonb, type_id oid, modifier integer) returns void
+language plpgsql
+as $$
+begin
+  execute pg_catalog.format(
+    'select from pg_catalog.jsonb_to_record($1) a (value %s)', pg_catalog.format_type(type_id, modifier)
+  ) using pg_catalog.jsonb_build_object('value', value);
+end
+$$;
+
 -- Says which of the arguments cannot be converted to its type; null if all can.
 create or replace function rdq._misfit(function_id oid, arguments jsonb) returns text
 language plpgsql
--- Not with its own search_path: the check of a domain must find what it found in the call.
 as $$
 declare
   argument record;
 begin
   for argument in select a.* from rdq._arguments_of(function_id) a where arguments ? a.name loop
-    begin
-      execute pg_catalog.format('select from pg_catalog.jsonb_to_record($1) a (%s)', argument.definition) using arguments;
-    exception when insufficient_privilege or insufficient_resources or transaction_rollback or object_not_in_prerequisite_state then
-      null;  -- these are no fault of the value
-    when others then
-      return pg_catalog.format('argument "%s" is not a valid %s', argument.name, argument.type_id::pg_catalog.regtype);
-    end;
+    if not rdq._is_convertible(arguments -> argument.name, argument.type_id, -1) then
+      return pg_catalog.format(
+        'argument "%s" is not a valid %s%s', argument.name, argument.type_id::pg_catalog.regtype,
+        rdq._misfit_column(arguments -> argument.name, argument.type_id)
+      );
+    end if;
   end loop;
   return null;
+end
+$$;
+
+-- Tells whether a value can be converted to a type.
+create or replace function rdq._is_convertible(value jsonb, type_id oid, modifier integer) returns boolean
+language plpgsql
+as $$
+begin
+  perform rdq._convert(rdq._as_input(value, type_id), type_id, modifier);
+  return true;
+exception
+  when insufficient_privilege or insufficient_resources or transaction_rollback or object_not_in_prerequisite_state then
+    return true;  -- these are no fault of the value
+  when others or assert_failure then
+    return false;
+end
+$$;
+
+-- Names the first column in a value that cannot be converted, and so on inwards; null if no column is to blame.
+create or replace function rdq._misfit_column(value jsonb, type_id oid) returns text
+language plpgsql strict
+as $$
+declare
+  its_type record;
+  part record;
+begin
+  select t.typbasetype, t.typelem, t.typrelid into its_type from pg_catalog.pg_type t where t.oid = type_id;
+  if its_type.typbasetype <> 0 then
+    return rdq._misfit_column(value, its_type.typbasetype);
+  elsif its_type.typelem <> 0 then
+    for part in select e.item from pg_catalog.jsonb_path_query(value, '$[*] ? (@.type() == "object")') e (item) loop
+      if not rdq._is_convertible(part.item, its_type.typelem, -1) then
+        return rdq._misfit_column(part.item, its_type.typelem);
+      end if;
+    end loop;
+  elsif pg_catalog.jsonb_typeof(value) = 'object' then
+    for part in
+      select a.attname, a.atttypid, a.atttypmod, value -> a.attname as item
+      from pg_catalog.pg_attribute a
+      where a.attrelid = its_type.typrelid and a.attnum > 0 and not a.attisdropped
+      order by a.attnum
+    loop
+      if not rdq._is_convertible(part.item, part.atttypid, part.atttypmod) then
+        return pg_catalog.format(
+          ': column "%s" is not a valid %s%s', part.attname, pg_catalog.format_type(part.atttypid, part.atttypmod),
+          rdq._misfit_column(part.item, part.atttypid)
+        );
+      end if;
+    end loop;
+  end if;
+  return null;
+end
+$$;
+
+-- Leftovers: what a handler creates in its session must not reach the next task, and what the caller had must stay.
+--
+-- So the session's objects are listed before a handler runs, and all others are removed after it. That happens in the
+-- transaction of its work, so no cancel can come between the two. session.sql does the same for settings.
+--
+-- A guard removes nothing. Its call is an ordinary one in its caller's session, who may want to read what it leaves.
+
+-- Returns the tables, views, sequences, types, functions and other objects in this session's temporary schema.
+create or replace function rdq._temporary_objects() returns oid[]
+language plpgsql stable
+as $$
+begin
+  if pg_catalog.pg_my_temp_schema() = 0 then
+    return '{}';
+  end if;
+  -- Walks pg_depend_reference_index.
+  return array (
+    select d.objid
+    from pg_catalog.pg_depend d
+    where d.refclassid = 'pg_catalog.pg_namespace'::regclass and d.refobjid = pg_catalog.pg_my_temp_schema()
+  );
+end
+$$;
+
+-- Drops the temporary objects but for those that are kept, and warns of any that it cannot drop.
+create or replace function rdq._drop_temporary(kept oid[]) returns void
+language plpgsql
+as $$
+declare
+  problem text;
+begin
+  if rdq._temporary_objects() <@ kept or rdq._try_to_drop(kept) is null then
+    return;
+  end if;
+  problem := rdq._try_to_drop_as_owner(kept);
+  if problem is not null then
+    -- Not an error: the table may be "on commit drop", which no catalogue shows.
+    raise warning 'rdq: the next task may see a temporary object of this one: %', problem
+      using hint = 'Let the handler drop what it creates.';
+  end if;
+end
+$$;
+
+-- Drops what it can of the temporary objects that are not kept. Returns the last error, or null.
+create or replace function rdq._try_to_drop(kept oid[]) returns text
+language plpgsql
+set search_path = pg_catalog, pg_temp
+set client_min_messages = warning
+as $$
+declare
+  leftover record;
+  named record;
+  problem text;
+begin
+  for leftover in
+    select d.classid, d.objid
+    from pg_depend d
+    where d.refclassid = 'pg_namespace'::regclass and d.refobjid = pg_my_temp_schema() and d.objid <> all (kept)
+      -- An internal part, such as the sequence of an identity column, goes with its whole.
+      and not exists (
+        select from pg_depend i where (i.classid, i.objid, i.objsubid, i.deptype) = (d.classid, d.objid, 0, 'i')
+      )
+  loop
+    if leftover.classid in ('pg_type'::regclass, 'pg_class'::regclass) then
+      -- PostgreSQL would keep the handler's plans, which name the dropped type or row type by its oid.
+      discard plans;
+    end if;
+    named := pg_identify_object(leftover.classid, leftover.objid, 0);
+    continue when named.identity is null;  -- it went with an earlier one
+    begin
+      if kept = '{}' then
+        -- Unlike "drop", this does not ask who owns an object.
+        discard temp;
+      else
+        execute format('drop %s %s cascade', replace(named.type, 'statistics object', 'statistics'), named.identity);
+      end if;
+    exception when others then
+      problem := sqlerrm;
+    end;
+  end loop;
+  return problem;
+end
+$$;
+
+-- Does _try_to_drop() for the objects of a handler that ran as another role. It drops nothing that the caller could
+-- not drop with "discard temp".
+create or replace function rdq._try_to_drop_as_owner(kept oid[]) returns text
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  perform rdq._require_anywhere('worker');
+  return rdq._try_to_drop(kept);
+end
+$$;
+
+-- Returns the commands that would close this session's cursors, and free the statements that it has prepared in SQL.
+create or replace function rdq._closing_commands() returns text[]
+language plpgsql
+as $$
+begin
+  return array (
+    select 'close ' || pg_catalog.quote_ident(c.name) from pg_catalog.pg_cursor() c
+    union all
+    select 'deallocate ' || pg_catalog.quote_ident(s.name) from pg_catalog.pg_prepared_statement() s where s.from_sql
+  );
+end
+$$;
+
+-- Runs the _closing_commands() but for those that are kept. Not even a rollback frees a prepared statement.
+create or replace function rdq._close_others(kept text[]) returns void
+language plpgsql
+as $$
+declare
+  command text;
+begin
+  foreach command in array rdq._closing_commands() loop
+    if command <> all (kept) then
+      execute command;
+    end if;
+  end loop;
+end
+$$;
+
+-- Tells whether this session holds an advisory lock. It copies the server's lock table, so it is not for each task.
+create or replace function rdq._holds_advisory_lock() returns boolean
+language plpgsql
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  return exists (select from pg_locks l where l.locktype = 'advisory' and l.pid = pg_backend_pid());
+exception when insufficient_privilege then
+  return true;  -- so that none is released
 end
 $$;
 
@@ -31638,7 +32834,7 @@ begin
   end if;
   begin
     perform pg_catalog.set_config('rdq.task_id', task_id::text, true);
-    execute plan.statement using plan.arguments;
+    execute plan.statement using rdq._arguments_as_input(plan.function_id, plan.arguments);
     if checks_deferred then
       -- No block can catch an error of the commit.
       set constraints all immediate;
@@ -31715,6 +32911,148 @@ begin
 end
 $$;
 
+-- Input settings: a retry and a rehearsal read a payload as the guarded call did.
+--
+-- What 03/04/2022 or 09:00 means depends on the session. So a guard notes the settings that decide it in the header
+-- rdq_settings, as the text of a JSON object, and rdq.submit_row notes that of money. They hold for the whole handler,
+-- which may take a text and cast it itself. A task without the header is read with the settings of its worker.
+--
+-- Any producer can write that header. So only the settings of one list are ever taken from it.
+
+-- Returns the settings that change how a text is read as a value. None of them gives a right, or selects an object.
+create or replace function rdq._input_settings() returns text[]
+language sql immutable
+return '{datestyle, intervalstyle, timezone, timezone_abbreviations, lc_monetary, lc_numeric, lc_time, array_nulls,
+  xmloption}'::text[];
+
+-- Returns the headers that carry the input settings of this session.
+create or replace function rdq._input_headers() returns jsonb
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  return (
+    select jsonb_build_object('rdq_settings', jsonb_object_agg(s.name, current_setting(s.name))::text)
+    from unnest(rdq._input_settings()) s (name)
+  );
+end
+$$;
+
+-- Sets the input settings of a header rdq_settings until the transaction ends. If it cannot, it sets none and returns
+-- the task's failure, because other settings could give the handler other values.
+create or replace function rdq._set_input_settings(header text) returns jsonb
+language plpgsql strict
+as $$
+declare
+  settings jsonb;
+  name text;
+begin
+  settings := header::jsonb;
+  if pg_catalog.jsonb_typeof(settings) <> 'object' then
+    raise data_exception;
+  end if;
+  foreach name in array rdq._input_settings() loop
+    -- Some of them read a file whenever they are set.
+    if settings ->> name <> pg_catalog.current_setting(name) then
+      perform pg_catalog.set_config(name, settings ->> name, true);
+    end if;
+  end loop;
+  return null;
+exception when others then
+  return rdq._payload_failure(
+    'the header rdq_settings ' || coalesce('has a ' || name || ' that this server refuses', 'is not a JSON object')
+  );
+end
+$$;
+
+-- Discards the session's plans, unless they were made with these input settings; '' stands for the session's own. A
+-- plan keeps the values of its literals, so '09:00' would stay in the time zone of an earlier task.
+create or replace function rdq._plan_with(settings text) returns void
+language plpgsql
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  if coalesce(current_setting('rdq.planned_with', true), '') <> settings then
+    discard plans;
+    perform set_config('rdq.planned_with', settings, false);
+  end if;
+end
+$$;
+
+-- Setting names: which settings the caller of rdq.work may have set.
+--
+-- PostgreSQL does not list the settings that an application has invented, such as app.tenant. But without its tenant,
+-- an update under a policy would change no row, and succeed. So each string with a dot in the application's stored code
+-- is taken for a name. A wrong guess does no harm, because _session_settings() skips a name that has no value.
+--
+-- Only catalogues are read. pg_get_expr() and its kin would lock the tables that an expression names.
+
+-- Returns the constants of text and varchar in a pg_node_tree that have a dot. The tree has 'a.b' as:
+--   {CONST :consttype 25 ... :constvalue 7 [ 28 0 0 0 97 46 98 ]}
+create or replace function rdq._dotted_strings(tree text) returns setof text
+language sql stable
+-- Runs with the settings of _setting_names().
+as $$
+  select convert_from(decode((
+    -- The first four bytes are the length, in the server's byte order. Bytes are signed on some platforms.
+    select string_agg(lpad(to_hex(b.byte::integer & 255), 2, '0'), '' order by b.place)
+    from unnest((string_to_array(c.bytes, ' '))[5:]) with ordinality b (byte, place)
+  ), 'hex'), getdatabaseencoding())
+  from string_to_table(tree collate "C", '{CONST :consttype ') n (node)
+  cross join lateral (select btrim(split_part(split_part(n.node, '}', 1), '[', 2), ' ]')) c (bytes)
+  where split_part(n.node, ' ', 1) in ('text'::regtype::oid::text, 'varchar'::regtype::oid::text)
+    and strpos(c.bytes, format(' %s ', ascii('.'))) > 0
+$$;
+
+-- Returns the settings that this session may have set: those that PostgreSQL lists, and those that stored code names.
+create or replace function rdq._setting_names() returns text[]
+language sql stable
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+  with routine as (
+    select p.prosrc, p.prosqlbody, p.proargdefaults
+    from pg_proc p
+    where not rdq._is_built_in(p.oid) and p.pronamespace <> to_regnamespace('rdq')
+  ),
+  expression (tree) as (
+    select unnest(array[r.prosqlbody::text, r.proargdefaults::text]) from routine r
+    union all
+    select unnest(array[p.polqual::text, p.polwithcheck::text]) from pg_policy p
+    union all
+    select unnest(array[r.ev_qual::text, r.ev_action::text])
+    from pg_rewrite r
+    join pg_class c on c.oid = r.ev_class
+    where not rdq._is_built_in(r.oid) and c.relnamespace <> to_regnamespace('rdq')
+    union all
+    select d.adbin::text from pg_attrdef d
+    union all
+    select t.typdefaultbin::text from pg_type t
+    union all
+    select c.conbin::text from pg_constraint c
+    union all
+    select t.tgqual::text from pg_trigger t
+  )
+  select array(
+    select s.name collate "C"
+    from pg_settings s
+    where s.source = 'session' and 'NO_RESET_ALL' <> all (pg_settings_get_flags(s.name))
+    union
+    select 'rdq.actor'
+    union
+    select m.found[1]
+    from routine r, regexp_matches(r.prosrc collate "C", E'[''$]([^\\s''$]+[.][^\\s''$]+)(?=[''$])', 'g') m (found)
+    union
+    select a.argument
+    from pg_trigger t, string_to_table(encode(t.tgargs, 'escape'), E'\\000') a (argument)
+    where t.tgnargs > 0 and a.argument like '%.%'
+    union
+    select rdq._dotted_strings(e.tree) from expression e where e.tree is not null
+  )
+$$;
+
 -- Session: what a handler of rdq.work sets must not reach the next task, and what the caller has set must reach all.
 --
 -- Only "reset all" undoes a setting whose name is unknown. So the caller's settings are noted before the first task, and set again after
@@ -31739,26 +33077,6 @@ begin
   return settings;
 end
 $$;
-
--- Returns the settings that this session may have set: those that PostgreSQL lists, and those that a function or a policy reads.
-create or replace function rdq._setting_names() returns text[]
-language sql stable
-return array(
-  select s.name collate "C" from pg_settings s where s.source = 'session' and 'NO_RESET_ALL' <> all (pg_settings_get_flags(s.name))
-  union
-  select 'rdq.actor'
-  union
-  -- PostgreSQL does not list the settings that an application has invented. Without its tenant, an update under a policy would
-  -- change no row, and succeed.
-  select m.found[1]
-  from (
-    select coalesce(pg_get_function_sqlbody(p.oid), p.prosrc) from pg_proc p
-    where not rdq._is_built_in(p.oid) and p.pronamespace <> to_regnamespace('rdq')
-    union all
-    select concat(pg_get_expr(p.polqual, p.polrelid), pg_get_expr(p.polwithcheck, p.polrelid)) from pg_policy p
-  ) c (code)
-  cross join regexp_matches(c.code collate "C", E'current_setting\\s*\\(\\s*''(\\w+\\.[\\w.]+)''', 'gi') m (found)
-);
 
 -- Undoes every "set" of this session but for the role, and sets the _session_settings() again.
 create or replace function rdq._restore_settings(settings jsonb) returns void
@@ -31788,6 +33106,7 @@ declare
   poll_seconds constant double precision := 0.2;
   runner constant text := rdq._sql_runner(pg_catalog.pg_backend_pid(), pg_catalog.clock_timestamp());
   settings jsonb;
+  caller_holds_locks boolean;
   -- The timeout counts for the whole call and cannot be restarted. So each handler gets at least half of it.
   half_timeout_at constant timestamptz := pg_catalog.statement_timestamp() + rdq._statement_timeout() / 2;
   until timestamptz;
@@ -31810,7 +33129,8 @@ begin
     end if;
   end;
   commit;
-  perform rdq.policies(queues), rdq._check_handlers(handlers), rdq._check_work(span);
+  caller_holds_locks := rdq._holds_advisory_lock();
+  perform rdq.policies(queues), rdq._check_handlers(handlers), rdq._check_work(span), rdq._plan_with('');
   settings := rdq._session_settings();
   -- So the first task gets what all others get.
   perform rdq._restore_settings(settings);
@@ -31840,6 +33160,10 @@ begin
       continue;
     end if;
     empty_claims := 0;
+    if not caller_holds_locks then
+      -- After the commit, so that the next holder of a handler's lock sees its work.
+      perform pg_catalog.pg_advisory_unlock_all();
+    end if;
     if outcome = 'UNROUTABLE' and handler <> all (warned) then
       raise warning 'rdq: a task of handler "%" is released for a minute: %', handler, failure ->> 'message';
       warned := warned || handler;
@@ -31847,7 +33171,7 @@ begin
     exit when failure ->> 'type' = 'sql.57014';
   end loop;
 
-  perform rdq.runner_gone(runner);
+  perform rdq.runner_gone(runner), rdq._plan_with('');
   commit;
   perform rdq._pass_on_cancel(failure);
 end
@@ -31876,6 +33200,11 @@ language plpgsql
 as $$
 declare
   task record;
+  callers_objects constant oid[] := rdq._temporary_objects();
+  callers_commands text[];
+  callers_input jsonb;
+  -- The task's input settings, if they are not the caller's.
+  other_input text := '';
   attempt record;
   is_stale boolean;
 begin
@@ -31893,18 +33222,33 @@ begin
     outcome := 'LOST';
     return;
   end if;
-  attempt := rdq._call_handler(
-    handlers, handler, task.payload, task.task_id,
-    is_event => task.headers ? 'rdq.event', is_edited => rdq.is_edited(task.task_id, task.claim_token), checks_deferred => true
-  );
-  outcome := attempt.outcome;
-  failure := attempt.failure;
+  callers_commands := rdq._closing_commands();
+  failure := null;
+  if task.headers ? 'rdq_settings' then
+    callers_input := rdq._input_headers();
+    failure := rdq._set_input_settings(task.headers ->> 'rdq_settings');
+    other_input := coalesce(nullif(rdq._input_headers(), callers_input)::text, '');
+  end if;
+  perform rdq._plan_with(other_input);
+  if failure is null then
+    attempt := rdq._call_handler(
+      handlers, handler, task.payload, task.task_id, is_event => task.headers ? 'rdq.event',
+      is_edited => rdq.is_edited(task.task_id, task.claim_token), checks_deferred => true
+    );
+    outcome := attempt.outcome;
+    failure := attempt.failure;
+  else
+    outcome := 'FAILS';
+  end if;
   -- First the role, because the one that a handler has set may have no access to rdq.
   if session_user <> settings ->> 'session_authorization' then
     perform pg_catalog.set_config('session_authorization', settings ->> 'session_authorization', false);
   end if;
   perform pg_catalog.set_config('role', settings ->> 'role', false);
-  perform rdq._restore_settings(settings);
+  -- An open cursor would keep its table from being dropped.
+  perform rdq._restore_settings(settings), rdq._close_others(callers_commands), rdq._drop_temporary(callers_objects);
+  -- The reset has cleared what _plan_with() noted. The tasks of one import should not each be planned anew.
+  perform pg_catalog.set_config('rdq.planned_with', other_input, false) where other_input <> '';
 
   if outcome = 'SUCCEEDS' then
     is_stale := not rdq.complete(task.task_id, task.claim_token);
@@ -32001,7 +33345,8 @@ begin
   end if;
   perform rdq._pass_on_cancel(attempt.failure);
   return rdq.submit(
-    queue, handler, payload, error => attempt.failure, task_id => task_id, lane => lane, dedupe_key => dedupe_key, give_up_at => give_up_at
+    queue, handler, payload, headers => rdq._input_headers(), error => attempt.failure, task_id => task_id,
+    lane => lane, dedupe_key => dedupe_key, give_up_at => give_up_at
   );
 end
 $$;
@@ -32012,6 +33357,7 @@ the result is the id of the task, whose first attempt is that failure. Both belo
 
 `handlers`, `handler` and `payload` are as for `rdq.work`. `lane`, `dedupe_key` and `give_up_at` are as for `rdq.submit`, and concern only
 the task. An unknown handler or argument is refused before anything runs. A cancel or a `statement_timeout` is not caught.
+The task keeps the settings with which the call has read its values, such as `datestyle` and `timezone`.
 
 Errors: RD001, RD002, RD003, RD006, RD007, RD010.';
 
@@ -32026,6 +33372,7 @@ language plpgsql
 set lock_timeout = '100ms'
 as $$
 declare
+  callers_commands constant text[] := rdq._closing_commands();
   ids uuid[];
   attempt record;
   before jsonb;
@@ -32036,7 +33383,7 @@ begin
   after := rdq._rows_written();
   foreach task_id in array ids loop
     attempt := rdq._call_and_undo(handlers, task_id, nullif(patch, '{}'));
-    perform rdq._pass_on_cancel(attempt.failure);
+    perform rdq._close_others(callers_commands), rdq._pass_on_cancel(attempt.failure);
     before := after;
     after := rdq._rows_written();
     error_type := attempt.failure ->> 'type';
@@ -32099,10 +33446,22 @@ language plpgsql
 as $$
 declare
   task constant record := rdq._task_to_rehearse(task_id, patch);
+  callers_input constant jsonb := rdq._input_headers();
+  has_other_input boolean;
 begin
   if task.payload is null then
     outcome := 'REDACTED';
     return;
+  end if;
+  failure := rdq._set_input_settings(rdq._settings_to_rehearse(task_id));
+  if failure is not null then
+    outcome := 'FAILS';
+    return;
+  end if;
+  -- For the reason that _plan_with() gives.
+  has_other_input := rdq._input_headers() <> callers_input;
+  if has_other_input then
+    discard plans;
   end if;
   -- This changes nothing. But a rollback restores which constraints are deferred only if its own block has said "set constraints".
   set constraints rdq.task_pkey immediate;
@@ -32111,7 +33470,9 @@ begin
   -- Undoes the handler's work and settings, and frees its locks. Variables keep their values.
   raise sqlstate 'RDUND';
 exception when sqlstate 'RDUND' then
-  null;
+  if has_other_input then
+    discard plans;
+  end if;
 end
 $$;
 
@@ -32135,6 +33496,16 @@ begin
   payload := case when not rdq._is_same_json(patched, task.payload) then patched else task.payload end;
   is_event := (task.headers ? 'rdq.event') is true;
   is_edited := coalesce(task.first_payload_hash, sha256(task.payload)) <> sha256(payload);
+end
+$$;
+
+-- Returns the header rdq_settings of a task.
+create or replace function rdq._settings_to_rehearse(task_id uuid) returns text
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  return (rdq._task(task_id, 'inspector')).headers ->> 'rdq_settings';
 end
 $$;
 
@@ -32950,7 +34321,7 @@ left join lateral (
       (8, 'installation', 'doctor|help|version|revision|access|grants|token|audit|runners'),
       (9, 'workers', 'claim|runner|work|callbacks|exchange|heartbeat|is_edited|complete|fail|report|release|hand_back|tick|upkeep'),
       (9, 'workers', 'next_due|idle|unless|refused|policies|redelivery'),
-      (10, 'brokers', '^(source|take_in|origin|sent|settle|unread|sighted|hold_back|awaited|withhold|left_out)|review'),
+      (10, 'brokers', '^(source|take_in|origin|sent|settle|unread|sighted|hold_back|awaited|withhold|left_out|group_warnings)|review'),
       (11, 'servers', 'authenticate|session|known')
   ) t (place, topic, names)
   where o.name ~ t.names
@@ -32974,7 +34345,8 @@ as $$
   select 'dedupe_key', dedupe_key collate "C" where rdq._has(dedupe_key, sieves, pattern)
   union all
   select 'header', h.key || '=' || h.value
-  from jsonb_each_text(headers) h
+  -- A search for a person called Sofia must not offer every task of that time zone for erasure.
+  from jsonb_each_text(headers - 'rdq_settings') h
   where rdq._has(headers::text, sieves, '') and rdq._has(h.key || '=' || h.value, sieves, pattern)
   union all
   select 'payload', rdq._readable(payload) where rdq._has(payload, sieves, pattern)
@@ -34447,6 +35819,7 @@ as $$
     union all select * from rdq._doctor_sources(v.patterns)
     union all select * from rdq._doctor_versions()
     union all select * from rdq._doctor_access() where v.patterns is null or '%' = any (v.patterns)
+    union all select * from rdq._doctor_missing_capabilities() where v.patterns is null or '%' = any (v.patterns)
     union all select * from rdq._doctor_readers() where v.patterns is null or '%' = any (v.patterns)
     union all select * from rdq._doctor_settings()
     union all select * from rdq._doctor_citus()
@@ -35478,6 +36851,58 @@ as $$
   cross join lateral unnest(g.setconfig) as c (entry)
   cross join lateral rdq._bad_setting(split_part(c.entry, '=', 1), substring(c.entry from '=(.*)$')) s
   where s.finding is not null
+$$;
+
+-- Finds roles that were granted functions by hand, and lack the capability that those functions check.
+create or replace function rdq._doctor_missing_capabilities()
+returns table (severity text, subject text, finding text, advice text)
+language sql stable
+as $$
+  select distinct on (r.rolname)
+    'warning', 'role ' || rdq._one_line(r.rolname),
+    format(
+      'it may execute rdq.%s, but lacks the capability %s, which it needs if it %s. Otherwise give it the one for its '
+      'own work (producer, worker, viewer or operator), or revoke its grants', p.proname, c.capability, c.purpose
+    ),
+    format('select rdq.grant_access(%L, %L);  -- only if it %s', r.rolname, c.capability, c.purpose)
+  from pg_roles r
+  cross join (values
+    (1, 'server', 'is the login of rdq-server', '{authenticate,end_session,session_has_ended}'::name[]),
+    (2, 'worker', 'runs tasks', '{claim,exchange,complete,fail,report,release}'),
+    (3, 'viewer', 'watches rdq', '{doctor,refresh_queue_stats}'),
+    (4, 'producer', 'submits tasks', '{submit,hand_over}')
+  ) c (rank, capability, purpose, functions)
+  join pg_proc p on p.pronamespace = 'rdq'::regnamespace and p.proname = any (c.functions)
+  where not pg_has_role(r.oid, p.proowner, 'usage') and has_schema_privilege(r.oid, p.pronamespace, 'usage')
+    and has_function_privilege(r.oid, p.oid, 'execute') and not has_function_privilege('public', p.oid, 'execute')
+    -- A group may hold the grants, and its members the capabilities.
+    and (r.rolcanlogin or not exists (
+      select from pg_auth_members m
+      where m.roleid = r.oid and not m.admin_option and pg_has_role(m.member, r.oid, 'usage')
+    ))
+    and not exists (select from rdq._granted(r.rolname, c.capability))
+    -- A grant on all functions does not tell what a role is for. So any capability will do, except for a server.
+    and (
+      not exists (select from rdq.access a where pg_has_role(r.oid, a.role::oid, 'usage'))
+      or c.capability = 'server' and r.rolcanlogin and (
+        exists (select from rdq.token t where t.role <> r.oid and pg_has_role(r.oid, t.role::oid, 'member'))
+        or exists (select from pg_stat_activity s where s.usesysid = r.oid and s.application_name = 'rdq-server')
+      )
+    )
+  order by r.rolname, c.rank, p.proname
+$$;
+
+-- Tells whoever installs rdq of the roles that _doctor_missing_capabilities() finds.
+create or replace function rdq._warn_of_missing_capabilities() returns void
+language plpgsql
+as $$
+declare
+  missing record;
+begin
+  for missing in select * from rdq._doctor_missing_capabilities() loop
+    raise warning '%: %. Mend it with: %', missing.subject, missing.finding, missing.advice;
+  end loop;
+end
 $$;
 
 -- Finds roles that can read payloads in the tables, whatever their capabilities are. The owner and superusers can anyway.
@@ -38295,7 +39720,9 @@ Every capability may call it.';
 create or replace function rdq._handler_functions() returns text[]
 language sql immutable
 return '{_check_handlers, _find_handler, _arguments_of, _plan_call, _misfit, _as_jsonb, _as_text, _call_handler, _pass_on_cancel,
-  _payload_failure, _sql_failure, _sql_stack}'::text[];
+  _payload_failure, _sql_failure, _sql_stack, _is_built_in, _arguments_as_input, _as_input, _hstore_text, _cast_back,
+  _convert, _is_convertible, _misfit_column, _input_settings, _input_headers, _set_input_settings,
+  _closing_commands, _close_others, _has_json_cast}'::text[];
 
 -- Defines the capabilities: which others each includes, and which functions and views it adds. `upkeep` is what
 -- workers, operators and servers have in common. A viewer has `_word_characters` because the `fingerprint` of 0.2.0 calls
@@ -38313,9 +39740,10 @@ as $$
         upkeep, is_idle, wake_workers, unless_locked, is_edited, refused_queues, hand_back,
         policies, callbacks, callbacks_by_protocol, runner_seen, runner_gone, abandon_claim, redelivery, source_seen, take_in, origins, sent, settle,
         sent_to, source_findings, source_problem, hold_back, unread, unread_behind, sighted, settle_read,
-        withhold, letters_to_review, review_letters, left_out,
+        withhold, letters_to_review, review_letters, left_out, source_groups, group_warnings,
         work, _work_on_one, _sql_runner, _check_work, _upkeep_and_warn, _session_settings, _setting_names, _restore_settings,
-        _statement_timeout, _is_built_in}' || rdq._handler_functions()),
+        _statement_timeout, _dotted_strings, _holds_advisory_lock, _temporary_objects, _drop_temporary, _try_to_drop,
+        _try_to_drop_as_owner, _plan_with}' || rdq._handler_functions()),
     ('viewer', '{viewer}',
       '{version, revision, my_access, tasks, queues, queue_settings, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
         dead_letter_trends, code_versions, cause_notes, redrive_progress, redrive_outlook, redrive_slow_start, cause_name, fix_evidence, cause_standing,
@@ -38330,7 +39758,8 @@ as $$
         sources, awaited, origin_of, _sent_at, _sent_from, _sent_span, _word_characters}'),
     ('inspector', '{inspector, viewer}',
       '{payload, payload_text, payloads, in_common, dlq_in_common, _hidden_by_queue, _shown_payload, _as_jsonb, _as_text,
-        rehearse, _check_rehearsal, _call_and_undo, _task_to_rehearse, _rows_written, _rows_between, _is_built_in}' || rdq._handler_functions()),
+        rehearse, _check_rehearsal, _call_and_undo, _task_to_rehearse, _rows_written, _rows_between,
+        _settings_to_rehearse}' || rdq._handler_functions()),
     ('operator', '{operator, inspector, viewer, upkeep}',
       '{preview_run, start_run, advance_run, pause_run, resume_run, cancel_run, alter_run, revert_run, stop_recovery, resume_recovery,
         redrive, redrive_where, pause_redrive, resume_redrive, cancel_redrive, cancel, cancel_where, purge, purge_where,
@@ -38601,6 +40030,7 @@ begin
 
   -- Roles that have access already get what this version has added to their capabilities.
   perform rdq._grant(r.rolname, a.capability) from rdq.access a join pg_roles r on r.oid = a.role;
+  perform rdq._warn_of_missing_capabilities();
 
   perform rdq._adopt_runs(), rdq._adopt_incidents();
   -- Revisions up to 12 have left no notes.
