@@ -31,6 +31,8 @@ TEXTS = ["tea", "", " ", "Ünï 茶 🍵", 'a "b" \\ c', "line\nbreak", "null", 
 SHORT_TIMEOUT_SECONDS = 2
 # The database is down for this long, and then read-only for as long again.
 AWAY_SECONDS = 2.5
+# A way's first call may have to compile its program.
+BUILD_SECONDS = 480
 
 
 def row(check):
@@ -122,7 +124,7 @@ def failed_calls_are_stored_while_requests_hold_the_whole_pool(way, partner, tas
 def a_failed_call_is_stored_although_the_database_is_away(way, partner, tasks):
     def outage():
         try:
-            wait_until(lambda: partner.requests, 90)
+            wait_until(lambda: partner.requests, BUILD_SECONDS)
             with absences.read_only(server, tasks.db):
                 with absences.down(server, tasks.db):
                     partner.may_answer.set()
