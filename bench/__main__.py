@@ -26,6 +26,7 @@ from bench.processes import ROOT, WorkerFailed, compile_runner
 from bench.stage import Theatre, TooSlow, server
 from bench.workloads import (
     callbacks,
+    checkpoint,
     citus,
     drain_runner,
     drain_sdks,
@@ -68,6 +69,7 @@ WORKLOADS: Mapping[str, Cases] = {
     "submit": submit.cases,
     "storm": storm.cases,
     "failures": failures.cases,
+    "checkpoint": checkpoint.cases,
     "callbacks": callbacks.cases,
     "https": https.cases,
     "wakeup": wakeup.cases,

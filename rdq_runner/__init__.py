@@ -36,7 +36,15 @@ from rdq_runner.tasks.events import (
     MoreCausesEvent,
     RedriveEvent,
 )
-from rdq_runner.tasks.outcomes import Ambiguous, Cancelled, MalformedPayload, Permanent, Transient
+from rdq_runner.tasks.outcomes import (
+    Ambiguous,
+    Cancelled,
+    CheckpointRefused,
+    MalformedPayload,
+    Permanent,
+    Snooze,
+    Transient,
+)
 from rdq_runner.tasks.reports import Report
 from rdq_runner.tasks.task import Task
 
@@ -49,6 +57,7 @@ __all__ = [
     "BreakerEvent",
     "Cancelled",
     "CauseEvent",
+    "CheckpointRefused",
     "ChildDied",
     "DeadEvent",
     "Event",
@@ -68,6 +77,7 @@ __all__ = [
     "Report",
     "Runner",
     "SchemaError",
+    "Snooze",
     "Task",
     "TimedOut",
     "TooManyOverdue",
@@ -92,11 +102,13 @@ __all__ = [
 for _exception in (
     Ambiguous,
     Cancelled,
+    CheckpointRefused,
     ChildDied,
     HandlersError,
     MalformedPayload,
     Permanent,
     SchemaError,
+    Snooze,
     TimedOut,
     TooManyOverdue,
     Transient,

@@ -25,6 +25,7 @@ from rdq_runner.producers.guarded_work import check_route
 from rdq_runner.producers.methods import Producer, QueuedHandler, without_queue
 from rdq_runner.producers.submit import Payload
 from rdq_runner.tasks.arguments import TypedArguments, signature_of
+from rdq_runner.tasks.attempt_context import KeepContext
 from rdq_runner.tasks.attempts import failure_of
 from rdq_runner.tasks.events import DeadEvent, Event, as_handler
 from rdq_runner.tasks.hooks import Hook, name_of
@@ -248,7 +249,7 @@ class Handlers(Mapping[str, Handler]):
                 errors=dict(errors or {}),
                 version=version,
                 memory_limit=memory_limit,
-                hooks=self._hooks,
+                hooks=self._all_around(),
                 http_errors=None if http_errors is False else statuses,
                 keeps_error=bool(self._after),
             )
@@ -359,7 +360,8 @@ class Handlers(Mapping[str, Handler]):
         you create the runner. Registering a hook again changes nothing.
 
         An exception that a hook raises fails the attempt, unless a transactional handler has
-        already committed. A hook cannot suppress an exception.
+        already committed. A hook cannot suppress an exception. It also sees a `Snooze`, so a hook
+        that reports errors should leave that out.
 
         **In detail:**
 
@@ -379,8 +381,7 @@ class Handlers(Mapping[str, Handler]):
             _check_fit(hook, handler)
         if hook not in self._hooks:
             self._hooks += (hook,)
-        for handler in self.registrations():
-            self._registrations[handler.name] = replace(handler, hooks=self._hooks)
+        self._apply_hooks()
         return hook
 
     def after(self, hook: A) -> A:
@@ -394,9 +395,13 @@ class Handlers(Mapping[str, Handler]):
         - It runs at most once for an attempt, and not if the runner dies first or the database's
           answer is lost. It does not run for a released task, a lost lease, or a death without a
           report, as by a deadline or a cancel. `on_dead` is durable.
+        - After a `Snooze`, it runs only if the task has died, with the ``error_type`` ``SNOOZED``.
         - Hooks share one thread, in the order of their registration and outside those of `around`.
           While they are 1,000 attempts behind, the runner claims nothing. A runner that stops gives
           them its grace period, and up to ten seconds more.
+        - Each hook gets a copy of the context variables as the handler left them, including those
+          that a hook of `around` had set for it. After a timeout they may be as the handler found
+          them. A callback and a child process leave none.
         - An exception of a hook is logged by its type, and changes nothing else.
 
         :raises TypeError: `hook` is not such a function.
@@ -406,9 +411,17 @@ class Handlers(Mapping[str, Handler]):
             raise TypeError(f"hook {name_of(hook)!r} runs in a thread: give a plain function")
         if hook not in self._after:
             self._after += (hook,)
-        for handler in self.registrations():
-            self._registrations[handler.name] = replace(handler, keeps_error=True)
+        self._apply_hooks()
         return hook
+
+    def _all_around(self) -> tuple[Hook, ...]:
+        return (*self._hooks, KeepContext) if self._after else self._hooks
+
+    def _apply_hooks(self) -> None:
+        for handler in self.registrations():
+            self._registrations[handler.name] = replace(
+                handler, hooks=self._all_around(), keeps_error=bool(self._after)
+            )
 
     def registration(self, name: str) -> Registration:
         """Return a handler with its options.
@@ -437,6 +450,24 @@ class Handlers(Mapping[str, Handler]):
 
     def __len__(self) -> int:
         return len(self._registrations)
+
+
+integrations: Final[list[Callable[[Handlers], None]]] = []
+"""Functions that add hooks to the handlers of every runner in this process, as for Sentry."""
+
+
+def apply_integrations(handlers: Handlers) -> None:
+    """Add the hooks of `integrations`. Doing so again changes nothing."""
+    for instrument in integrations:
+        instrument(handlers)
+
+
+def prepend_hooks(handlers: Handlers, *, around: Hook, after: AfterHook) -> None:
+    """Register two hooks before those of the application, unless they are registered."""
+    if around not in handlers._hooks:
+        handlers._hooks = (around, *handlers._hooks)
+        handlers._after = (after, *handlers._after)
+        handlers._apply_hooks()
 
 
 def after_hooks(handlers: Handlers) -> tuple[AfterHook, ...]:

@@ -21,7 +21,7 @@ except ImportError as error:  # the namespace may exist without the API
 from rdq_runner.handlers import Handlers
 from rdq_runner.producers import tracing
 from rdq_runner.tasks.attempts import stopped_when_cancelled
-from rdq_runner.tasks.outcomes import type_name
+from rdq_runner.tasks.outcomes import snooze_in, type_name
 from rdq_runner.tasks.task import Task
 
 __all__ = ["instrument"]
@@ -54,6 +54,7 @@ def instrument(handlers: Handlers | None = None) -> None:
     - ``messaging.message.id``, ``rdq.handler``: those of a single task
     - ``messaging.batch.message_count``: otherwise, the number of tasks
     - ``rdq.attempt_no``, ``rdq.redrive_count``, ``rdq.cancelled``: as in `Task`
+    - ``rdq.snoozed``: true after a `Snooze`, which is no error
     - ``error.type``: the type of the exception; the span's status is then ``ERROR``
 
     :param handlers: also trace the attempts of these handlers. This registers a hook, so call it
@@ -131,7 +132,9 @@ class _ProcessSpan:
         context.detach(self._token)
         if self._task.cancelled:
             self._span.set_attribute("rdq.cancelled", True)
-        if error is not None and not stopped_when_cancelled(error, self._task):
+        if error is not None and snooze_in(error):
+            self._span.set_attribute("rdq.snoozed", True)
+        elif error is not None and not stopped_when_cancelled(error, self._task):
             _record_failure(self._span, error)
         self._span.end()
 

@@ -36,6 +36,7 @@ These exist only when they are needed:
 
 ===============  ===============================================================================
 rdq-after        calls the hooks of `Handlers.after` for what rdq-reports has reported
+rdq-checkpoint   reads and saves the checkpoints of async handlers; at most eight
 rdq-watchdog     gives up connections whose server does not answer
 rdq-cancel       asks the server to cancel one statement, and ends
 rdq-health       serves ``/metrics``, ``/healthz`` and ``/readyz``, with a thread for each request
@@ -83,13 +84,13 @@ from rdq_runner.database.session_loop import Loop, Wakeup
 from rdq_runner.database.sessions import Database, Session
 from rdq_runner.execution import signals
 from rdq_runner.execution.functions import FunctionExecutor
-from rdq_runner.handlers import Handlers, after_hooks
+from rdq_runner.handlers import Handlers, after_hooks, apply_integrations
 from rdq_runner.monitoring.health import Health
 from rdq_runner.monitoring.monitor import Monitor
 from rdq_runner.monitoring.registry import Entry
 from rdq_runner.tasks.executors import Routes
 from rdq_runner.tasks.leases import Lease, Leases
-from rdq_runner.tasks.outcomes import Failure, Outcome, Release
+from rdq_runner.tasks.outcomes import Failure, Outcome, Release, Snoozed
 from rdq_runner.tasks.running import tell_children
 from rdq_runner.text import storable
 from rdq_runner.text.logs import LogThrottle, log, on_node
@@ -266,6 +267,7 @@ class Runner:
         self._policies = Policies()
         self._wake_reports = Wakeup()
         self._resends = Resends(reuse_connections, self._wake_heartbeat)
+        apply_integrations(handlers)
         self._after = AfterHooks(after_hooks(handlers), self._hooks_progressed)
         # A task that a limit of this runner holds back would keep all behind it waiting.
         may_wait = claim_ahead and not plan.bounds and not handlers.limits()
@@ -572,6 +574,9 @@ class Runner:
             log(logging.WARNING, event, **lease.labels, reason=outcome.reason)
         if isinstance(outcome, Failure):
             self._log_failure(lease, outcome)
+        elif self._log_errors and isinstance(outcome, Snoozed):  # its reason may quote the payload
+            snooze = {"delay": outcome.delay, "reason": outcome.reason}
+            log(logging.INFO, "attempt snoozed", **lease.labels, **snooze)
         if not isinstance(outcome, Release):
             self._ahead.ended(lease)
         self._starts.freed()

@@ -18,6 +18,9 @@ class Tuning:
     longest_pause_seconds: float = 5.0
     """The longest pause between two tries to reach the database; the first ones are shorter."""
 
+    checkpoint_seconds: float = 60.0
+    """Hand a task back whose checkpoint could not be read or saved for this long."""
+
     refused_seconds: float = 30.0
     """Let ``/healthz`` fail when the database has refused every login for this long."""
 

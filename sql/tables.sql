@@ -349,6 +349,29 @@ create index attempt_by_success on rdq.attempt (queue, finished_at) where outcom
 -- Whether any task has lately become a suspect.
 create index attempt_of_suspect on rdq.attempt (finished_at) where outcome = 'LEASE_EXPIRED' and detail ? 'suspect';
 
+-- What a handler has saved for its task. It is users' data, like a payload, and is deleted with the task.
+create table rdq.saved_value (
+  task_id uuid not null,
+  -- 'checkpoint', or 'result' for a return value. A row of the kind 'resumed' has no value: see _note_resumed().
+  kind text collate "C" not null,
+  value jsonb,
+  -- Why a return value could not be stored. The value is null then.
+  problem text collate "C",
+  -- The attempt that saved it; null if a person has set it.
+  attempt_no integer,
+  saved_at timestamptz not null,
+  primary key (task_id, kind)
+) with (fillfactor = 70);
+
+-- The deadline with which a redriven task was last parked. It may wait again in the same life, and if it has not run
+-- yet, no attempt has that deadline. The row is deleted with the task.
+create table rdq.parked_deadline (
+  task_id uuid not null,
+  life integer not null,
+  give_up_at timestamptz not null,
+  primary key (task_id)
+);
+
 -- A cache of the counts of a long history, up to attempt_no, so that only later attempts have to be read. The counts are
 -- those of one life.
 create table rdq.tally (

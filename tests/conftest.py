@@ -7,6 +7,7 @@ import signal
 import sys
 from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack, closing
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,7 @@ import psycopg
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests.runner.schema.releases import PACKAGES, Release
 from tests.support.pool import Pool
 from tools import data_folders
 from tools.postgres import major_version
@@ -138,3 +140,15 @@ def connect(database: str) -> Iterator[Connect]:
 def db(connect: Connect) -> Connection:
     """A session in the test's database, in autocommit."""
     return connect()
+
+
+@pytest.fixture(scope="session")
+def release_of(tmp_path_factory: pytest.TempPathFactory) -> Callable[[str], Release]:
+    """Returns the release of a commit, which is unpacked only once."""
+
+    @cache
+    def unpack(commit: str) -> Release:
+        release: Release = Release.unpack(commit, tmp_path_factory.mktemp("release"), *PACKAGES)
+        return release
+
+    return unpack

@@ -31,7 +31,7 @@ Names are imported from `rdq_runner`, unless their entry names another module. T
 SECTIONS = {
     "Writing handlers": "Handlers QueuedHandler GuardedFunction Task Report",
     "Exceptions": "tasks.outcomes.HandlerError Transient Permanent Ambiguous MalformedPayload"
-    " Cancelled TimedOut ChildDied VersionMismatch",
+    " CheckpointRefused Snooze Cancelled TimedOut ChildDied VersionMismatch",
     "Events": "Event DeadEvent FailingEvent CauseEvent MoreCausesEvent RedriveEvent BreakerEvent",
     "Producers": "submit submit_async submit_many submit_many_async producers.submit.TaskOptions"
     " NewTask NewCall withdraw withdraw_async Withdrawal",
@@ -39,6 +39,7 @@ SECTIONS = {
     "Running handlers": "Runner HandlersError SchemaError TooManyOverdue",
     "Testing": "testing.make_task testing.temporary_database testing.Sandbox testing.Attempt",
     "Tracing": "otel.instrument",
+    "Sentry": "sentry.RdqIntegration",
     "Migrations": "migrate database.migrate.MigrationReport MigrationError alembic.install_schema"
     " alembic.include_name",
     "Django": "django django.Backend django.register_tasks django.ConnectionCleanup django.dsn",

@@ -15,7 +15,7 @@ from rdq_server.api.openapi import document
 from rdq_server.settings import Settings
 from tools.pages import FOLDER, below_introduction, table
 
-FIRST_TAGS = ("submit", "claims", "reports", "tasks", "dead_letters", "runs")
+FIRST_TAGS = ("submit", "claims", "reports", "checkpoints", "tasks", "dead_letters", "runs")
 
 Object = dict[str, Any]
 

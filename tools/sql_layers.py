@@ -35,7 +35,7 @@ TABLES: Final = {
     "base/": "queue task attempt stack loose_stack access token token_use ended_session audit",
     "engine/": "queue_setting due lease dead archived dedupe edited tally claim_request "
     "low_water spared runner streak endpoint redriven death_count event_target outbox "
-    "outcome key_end withdrawal horizon lane_floor upkeep_mark",
+    "outcome key_end withdrawal horizon lane_floor upkeep_mark saved_value parked_deadline",
     "lanes/": "lane turn gate gate_spill stopping",
     # An envelope carries the origin, a filter can name a run, and brokers correct a run's counts.
     "letters/": "origin run",

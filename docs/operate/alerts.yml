@@ -36,6 +36,7 @@ groups:
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#nobody-works-on-a-queue
           console_url: '{{ $externalLabels.rdq_console }}/runners'
 
+      # Behind a task that snoozes in a strict lane, the age counts only from the end of the snooze.
       - alert: RdqTasksWait
         expr: >-
           max by (queue) (rdq_queue_oldest_due_age_seconds) > 300

@@ -180,9 +180,15 @@ select rdq.submit('payments', 'charge', '{"order": 3}'::json, task_id => '019800
 select task_id, claim_token from rdq.claim('{payments}', 'worker 1') \gset
 select rdq.submit('payments', 'charge', '{"order": 4}'::json, task_id => '01980000-0000-7000-8000-000000000004');
 
+-- rdq.save_result
+select rdq.save_result(:'task_id', :'claim_token', '{"receipt": 7}');
+
 -- rdq.exchange
 select task_id, claim_token, handler, convert_from(payload, 'UTF8') as payload, attempt_no
 from rdq.exchange(array[:'task_id']::uuid[], array[:'claim_token']::uuid[], null, '{payments}', 'worker 1');
+
+-- rdq.result
+select status, result from rdq.result(:'task_id');
 
 -- not shown
 select task_id, claim_token from rdq.lease \gset
@@ -192,6 +198,19 @@ select rdq.release(array[:'task_id']::uuid[], array[:'claim_token']::uuid[], 'th
 
 -- not shown
 select task_id, claim_token from rdq.claim('{payments}', 'worker 1') \gset
+
+-- rdq.snooze
+select status, stale from rdq.snooze(:'task_id', :'claim_token', '5 minutes', 'the export is not ready');
+
+-- rdq.snooze_many
+select status, stale from rdq.snooze_many(array[:'task_id']::uuid[], array[:'claim_token']::uuid[], '{5 minutes}');
+
+-- rdq.save_checkpoint
+select rdq.save_checkpoint(:'task_id', :'claim_token', '{"after": 60}');
+
+-- rdq.load_checkpoint
+select rdq.save_checkpoint(:'task_id', :'claim_token', '{"after": 60}');
+select rdq.load_checkpoint(:'task_id', :'claim_token');
 
 -- rdq.hand_back
 select task_id, dead_reason
@@ -313,6 +332,12 @@ select outcome from rdq.import_tasks(jsonb_build_array(rdq.envelope(:'task_id'))
 
 -- rdq.payload
 select * from rdq.payload(:'task_id', max_bytes => 8);
+
+-- rdq.set_checkpoint
+select rdq.set_checkpoint(:'task_id', '{"after": 61}', 'the address of reader 61 is invalid');
+
+-- rdq.checkpoint
+select checkpoint, redacted from rdq.checkpoint(:'task_id');
 
 -- rdq.payload_text
 select rdq.payload_text(:'task_id');

@@ -1,7 +1,7 @@
 begin;
 set local standard_conforming_strings = on;
 set local client_encoding = 'UTF8';
-select plan(5);
+select plan(6);
 
 select is_empty(
   $$
@@ -38,6 +38,21 @@ select is(
 select is(
   rdq._masked('9&#59;;'::text, rdq._term_regex('{9;;}', 'whole')), '[erased]',
   'the end of an escape is not taken for the start of the term'
+);
+
+select is_empty(
+  $$
+    select c.content, levels
+    from (
+      values (E'x\\u00d6berg', false), (E'\\u00e9\\u00d6berg', false), (E'Ek-\\u00d6berg', false),
+        (E'x\\"\\u00d6berg', true), (E'x\\n\\u00d6berg', true), (E'Users\\\\\\u00d6berg', true)
+    ) c (content, is_whole)
+    cross join generate_series(0, 3) levels
+    where c.is_whole <> (
+      replace(c.content, E'\\', repeat(E'\\', 1 << levels)) collate "C" ~ (select rdq._term_regex('{Öberg}', 'whole'))
+    )
+  $$,
+  'an escaped first letter has the same edge in JSON inside of JSON'
 );
 
 select * from finish();

@@ -140,3 +140,17 @@ def needs(rdq: Functions, capability: str, queues: Sequence[str] | None = None) 
     except psycopg.errors.InsufficientPrivilege as error:
         hint = rdq.grant_hint(capability, queues)
         raise NoAccess.by(Mistake(f"role is not a {capability}", hint), error) from error
+
+
+def lacks_function(error: psycopg.Error) -> bool:
+    """Whether a function is not in the schema, or not among the grants that were made by hand."""
+    errors = psycopg.errors
+    return isinstance(error, errors.InsufficientPrivilege | errors.UndefinedFunction)
+
+
+def missing_function(name: str) -> str:
+    """Return what to do after `lacks_function`."""
+    return (
+        f"the runner's role cannot call rdq.{name}: grant execute on it, or run rdq-runner migrate"
+        " if it does not exist"
+    )

@@ -67,6 +67,7 @@ _OWN_ACTIONS: Final = (
     "revert_redrive",
     "revoke_access",
     "revoke_token",
+    "set_checkpoint",
     "set_endpoint",
     "set_lane",
     "settle_task",

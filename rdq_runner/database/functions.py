@@ -4,7 +4,7 @@ import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from datetime import timedelta
-from typing import Any, Final, LiteralString
+from typing import Any, Final, Literal, LiteralString
 from uuid import UUID
 
 import orjson
@@ -57,6 +57,13 @@ WITHDRAW: Final = """
 
 COMPLETE: Final = "select rdq.complete(task_id => %s, claim_token => %s)"
 """Sent at the end of a transactional handler, in its transaction."""
+
+SavedValueCall = Literal["load_checkpoint", "save_checkpoint", "save_result"]
+_SAVED_VALUE_CALLS: Final[dict[SavedValueCall, LiteralString]] = {
+    "load_checkpoint": "select rdq.load_checkpoint(%s, %s)::text",
+    "save_checkpoint": "select null from rdq.save_checkpoint(%s, %s, %s::jsonb)",
+    "save_result": "select null from rdq.save_result(%s, %s, %s::jsonb, %s::text)",
+}
 
 QUEUE_STATS: Final = """
     with runner as materialized (
@@ -410,6 +417,37 @@ class Functions:
             [task_ids, claim_tokens, reason, delay],
         )
         return {task_id for (task_id,) in rows}
+
+    def snooze(
+        self,
+        task_ids: list[UUID],
+        claim_tokens: list[UUID],
+        seconds: list[float],
+        reasons: list[str | None],
+    ) -> list[ReportResult]:
+        """Snooze tasks; return what became of each, in the same order."""
+        # A timedelta would arrive with days, whose length depends on the session's time zone.
+        delays = [f"{each:f} seconds" for each in seconds]
+        return self._rows(
+            """
+            select task_id, status, next_attempt_at, dead_reason, stale, null as error_class,
+              date_part('epoch', next_attempt_at - clock_timestamp()) as retry_in
+            from rdq.snooze_many(
+              task_ids => %b::uuid[], claim_tokens => %b::uuid[], delays => %s::interval[],
+              reasons => %s::text[]
+            )
+            """,
+            [task_ids, claim_tokens, delays, reasons],
+            tuple_of(ReportResult),
+        )
+
+    def saved_value(
+        self, function: SavedValueCall, claim: Claim, arguments: Sequence[str | None]
+    ) -> str | None:
+        """Save or load a value of a claimed task, as the text of JSON."""
+        query = _SAVED_VALUE_CALLS[function]
+        [(value,)] = self._rows(query, [claim.task_id, claim.claim_token, *arguments])
+        return None if value is None else str(value)
 
     def is_edited(self, task_id: UUID, claim_token: UUID) -> bool:
         """Whether a redrive has changed the payload of a task that is still held."""

@@ -45,6 +45,14 @@ class Claim(NamedTuple):
     in_doubt: bool = False
     may_resend: bool = False
 
+    def __repr__(self) -> str:
+        """Leave out the payload, headers and token, because error trackers send local variables."""
+        return f"Claim(task_id={self.task_id}, attempt_no={self.attempt_no})"
+
+    def __sentry_repr__(self) -> str:
+        """Keep Sentry from listing the members, as it does for any other tuple."""
+        return repr(self)
+
 
 class ReportResult(NamedTuple):
     """What became of a task after a report.

@@ -332,6 +332,11 @@ class Session:
         return watch.waited if watch and watch.answered_at > moment else None
 
     @property
+    def is_connected(self) -> bool:
+        """Whether it has a connection, which may have broken since its last use."""
+        return self._connection is not None
+
+    @property
     def pause(self) -> float:
         """Seconds to wait before the next try: exponential backoff with jitter."""
         # The exponent is bounded because 2.0**1024 overflows.

@@ -10,7 +10,7 @@
   through the pool.
 - **Transactions.** Models do not use the connection of ``transactional=True``, so their changes do
   not commit with the task. Use ``atomic``, and stay idempotent.
-- **Imports.** With ``isolation="process"`` or ``rdq-runner dev``, call ``django.setup()`` before
+- **Imports.** With ``isolation="process"`` or without ``manage.py``, call ``django.setup()`` before
   you import models.
 - **Logs.** Unless you set Django's option ``server_side_binding``, payloads appear wherever queries
   are logged.

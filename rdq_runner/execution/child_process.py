@@ -5,13 +5,16 @@ because a fork of a process with threads can inherit locks that nobody will rele
 """
 
 import _thread
+import asyncio
 import contextvars
 import io
+import itertools
 import os
 import pickle
 import select
 import signal
 import sys
+import threading
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
@@ -19,10 +22,12 @@ from multiprocessing.connection import Connection
 from queue import SimpleQueue
 from typing import Any
 
+from rdq_runner.database.functions import SavedValueCall
 from rdq_runner.execution import signals
 from rdq_runner.tasks.attempts import attempt
-from rdq_runner.tasks.outcomes import Outcome
+from rdq_runner.tasks.outcomes import Cancelled, Outcome
 from rdq_runner.tasks.registration import Registration
+from rdq_runner.tasks.saved_values import Store, refuse_fork
 from rdq_runner.tasks.task import Cancellation, Task
 from rdq_runner.text import storable
 
@@ -34,7 +39,7 @@ class Order:
     """The parent orders an attempt.
 
     :param handler: the handler's name.
-    :param task: the fields of the `Task`, without its cancellation.
+    :param task: the fields of the `Task`, without its cancellation and its store.
     """
 
     handler: str
@@ -58,6 +63,60 @@ class NotStarted:
     reason: str
 
 
+@dataclass(frozen=True)
+class Request:
+    """The child asks for a `Store.call`, because only the parent has the claim and connections."""
+
+    number: int
+    function: SavedValueCall
+    arguments: tuple[str | None, ...]
+
+
+@dataclass(frozen=True)
+class Reply:
+    """The parent says what the `Request` of this number has returned or raised."""
+
+    number: int
+    value: str | Exception | None
+
+
+class ParentStore(Store):
+    """The store of one attempt in a child."""
+
+    _numbers = itertools.count()
+
+    def __init__(self, connection: "Connection[Any, Any]", replies: SimpleQueue[Reply]) -> None:
+        self._connection = connection
+        self._replies = replies
+        self._pid = os.getpid()
+        self._lock = threading.Lock()
+        self._is_closed = False
+
+    def call(self, function: SavedValueCall, *arguments: str | None) -> str | None:
+        """Let the parent make the call, and wait for its reply."""
+        refuse_fork(self._pid)
+        with self._lock:
+            if self._is_closed:
+                raise Cancelled("this attempt no longer holds the task")
+            number = next(self._numbers)
+            self._connection.send(Request(number, function, arguments))
+            while (reply := self._replies.get()).number != number:
+                pass  # a signal handler has interrupted the call that waited for this one
+        if isinstance(reply.value, Exception):
+            raise reply.value
+        return reply.value
+
+    async def call_async(self, function: SavedValueCall, *arguments: str | None) -> str | None:
+        """Wait in another thread, for a handler that runs an event loop of its own."""
+        async with self._turn():
+            return await asyncio.to_thread(self.call, function, *arguments)
+
+    def close(self) -> None:
+        """Refuse threads that outlive the handler. They would save for the child's next task."""
+        with self._lock:
+            self._is_closed = True
+
+
 class Child:
     """Runs attempts in the main thread, and reads messages in another one.
 
@@ -67,6 +126,7 @@ class Child:
     def __init__(self, connection: "Connection[Any, Any]") -> None:
         self._connection = connection
         self._orders: SimpleQueue[tuple[Order, Cancellation] | None] = SimpleQueue()
+        self._replies: SimpleQueue[Reply] = SimpleQueue()
 
     def run(self) -> None:
         """Run attempts until the parent ends or retires this process."""
@@ -78,19 +138,23 @@ class Child:
         handlers = {name: _load(handler) for name, handler in pickled.items()}
         self._connection.send(None)
         for order, cancellation in iter(self._orders.get, None):
-            task = Task(**order.task, cancellation=cancellation)
+            store = ParentStore(self._connection, self._replies)
+            task = Task(**order.task, cancellation=cancellation, _store=store)
             # Each attempt has its own context, so it does not see variables that another has set.
             context = contextvars.Context()
             outcome = context.run(_attempt, handlers[order.handler], task)
+            store.close()
             self._connection.send((task.id, task.attempt_no, outcome))
 
     def _read(self) -> None:
         cancellation = Cancellation()
         try:
             while True:
-                message: Order | Cancel | Retire = self._connection.recv()
+                message: Order | Cancel | Reply | Retire = self._connection.recv()
                 if isinstance(message, Cancel):
                     cancellation.set()
+                elif isinstance(message, Reply):
+                    self._replies.put(message)
                 elif isinstance(message, Retire):
                     self._orders.put(None)
                 else:

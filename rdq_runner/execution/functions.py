@@ -9,6 +9,7 @@ from functools import partial
 from rdq_runner.database.queue_policies import Policies
 from rdq_runner.database.sessions import Database
 from rdq_runner.database.timers import Timers
+from rdq_runner.execution.checkpoints import DatabaseStore, SessionPool
 from rdq_runner.execution.coroutines import Attempt, Coroutines
 from rdq_runner.execution.greenlets import check_threads
 from rdq_runner.execution.processes import ChildProcesses
@@ -21,7 +22,9 @@ from rdq_runner.tasks.executors import Finish
 from rdq_runner.tasks.leases import Lease, by_handler
 from rdq_runner.tasks.outcomes import Outcome, describe
 from rdq_runner.tasks.registration import Registration
+from rdq_runner.tasks.saved_values import IN_TRANSACTION
 from rdq_runner.tasks.shortages import NO_THREAD, handed_back
+from rdq_runner.tasks.task import set_store
 from rdq_runner.text.logs import log
 
 Body = Callable[[Registration, Lease, float | None], Outcome]
@@ -57,6 +60,7 @@ class FunctionExecutor:
         self.timers = Timers("rdq-timeouts")
         self._limits = limits = TimeLimits(self.timers, finish)
         self._overdue = overdue = Overdue(concurrency, tuning.least_overdue_limit, give_up)
+        self._sessions = SessionPool(database)
         self._threads = HandlerThreads(concurrency)
         self._transactions = Transactions(database, limits, overdue, concurrency)
         self._children = ChildProcesses(handlers, limits, tuning.attempts_per_child)
@@ -96,6 +100,8 @@ class FunctionExecutor:
             timeout = policy.handler_timeout if handler.timeout is None else handler.timeout
             is_strict, body = policy.on_version_mismatch == "dead", self._body(handler)
             for lease in group:
+                store = DatabaseStore(self._sessions, lease.claim, lease.task.cancellation)
+                set_store(lease.task, IN_TRANSACTION if handler.transactional else store)
                 if is_strict and (mismatch := version_mismatch(handler, lease.task)):
                     self._finish(lease, mismatch)
                 elif handler.is_async:
@@ -114,6 +120,7 @@ class FunctionExecutor:
         self._coroutines.stop()
         self._children.stop()
         self._transactions.stop()
+        self._sessions.stop()
         self._threads.stop()
         self.timers.stop()
 

@@ -21,7 +21,7 @@ from multiprocessing import Pipe
 from typing import Any, Final
 from uuid import UUID
 
-from rdq_runner.execution.child_process import Cancel, NotStarted, Order, Retire
+from rdq_runner.execution.child_process import Cancel, NotStarted, Order, Reply, Request, Retire
 from rdq_runner.execution.timeouts import TimeLimits
 from rdq_runner.handlers import Handlers, HandlersError
 from rdq_runner.tasks.hooks import name_of
@@ -29,7 +29,7 @@ from rdq_runner.tasks.leases import Lease
 from rdq_runner.tasks.outcomes import Failure, Outcome, Release
 from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.shortages import handed_back
-from rdq_runner.tasks.task import Task
+from rdq_runner.tasks.task import Task, store_of
 
 START_SECONDS: Final = 60.0
 # How long a handler has to react to an interrupt, before its process is killed.
@@ -44,7 +44,7 @@ _PROGRAM: Final = (
     "import sys; ends, sys.path[:] = [int(n) for n in sys.argv[1:3]], sys.argv[3:];"
     "sys.argv[:] = ['rdq']; from rdq_runner.execution.child_process import main; main(*ends)"
 )
-_FIELDS: Final = [field.name for field in fields(Task) if field.name != "cancellation"]
+_FIELDS: Final = {field.name for field in fields(Task)} - {"cancellation", "_store"}
 
 
 class _ChildProcess:
@@ -105,7 +105,9 @@ class _ChildProcess:
             self._lease = lease
         lease.task.cancellation.then(lambda: self._cancel(lease))
         try:
-            answer: tuple[UUID, int, Outcome | NotStarted] = self._receive()
+            while isinstance(message := self._receive(), Request):
+                self._reply(message, lease.task)
+            answer: tuple[UUID, int, Outcome | NotStarted] = message
         finally:
             with self._lock:
                 self._lease = None
@@ -142,6 +144,14 @@ class _ChildProcess:
             if (not self.alive or time.monotonic() > end) and not self._connection.poll():
                 raise EOFError
         return self._connection.recv()
+
+    def _reply(self, request: Request, task: Task) -> None:
+        try:
+            reply = Reply(request.number, store_of(task).call(request.function, *request.arguments))
+        except Exception as error:
+            reply = Reply(request.number, error)
+        with self._lock:
+            self._connection.send(reply)
 
     def _cancel(self, lease: Lease) -> None:
         # The process may have another attempt by now, which must not be cancelled.

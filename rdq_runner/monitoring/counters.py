@@ -64,7 +64,7 @@ class Metrics:
             "Reported attempts: SUCCEEDED, FAILED (with its final class), RELEASED, or STALE"
             " after a lost lease, a cancel or a repeated report. STILL_DEAD is the failure of a"
             " dead letter that recovery has tried. Steady releases outside a deploy"
-            " usually mean a missing handler.",
+            " usually mean a missing handler, unless the handler snoozes.",
             [*_PAIR, "outcome", "error_class"],
         )
         self._duration = self._histogram(

@@ -26,7 +26,7 @@ from rdq_runner.producers.handed import Handed, in_place_of_result
 from rdq_runner.producers.outage_errors import is_pool_timeout
 from rdq_runner.producers.submit import NewCall, Payload, TaskOptions, check_names
 from rdq_runner.tasks.http_errors import with_responses
-from rdq_runner.tasks.outcomes import UNSENT, ErrorClass, Failure, describe, strictest
+from rdq_runner.tasks.outcomes import UNSENT, ErrorClass, Failure, describe, snooze_in, strictest
 from rdq_runner.text.logs import log
 
 P = ParamSpec("P")
@@ -65,7 +65,8 @@ def guard(
     The block runs only once. Use `guarded` to try a few times before the task is submitted.
 
     After ``with guard(…) as state``, ``state.handed`` is None or a `Handed`. ``KeyboardInterrupt``,
-    ``SystemExit`` and ``CancelledError`` pass through, and submit nothing.
+    ``SystemExit`` and ``CancelledError`` pass through, and submit nothing. A `Snooze` submits the
+    task with its delay, and without a failure.
 
     A handler may call the same guarded code. If a running task stands for the same work, the
     exception passes through, so that its attempt fails.
@@ -145,7 +146,8 @@ def guarded(
     The decorated function returns the result of the function, or `Handed` if a task was submitted.
     The function must be idempotent, like a handler. A task is submitted without further calls after
     a `Permanent` failure, and after one whose ``retry_after`` is longer than two seconds. The task
-    records the last failure, as AMBIGUOUS if an earlier call may have had its effect.
+    records the last failure, as AMBIGUOUS if an earlier call may have had its effect. A `Snooze`
+    ends the calls too.
 
     It also calls again after an AMBIGUOUS failure, whatever the queue's ``ambiguous_attempts``, and
     it passes the same objects again. Use ``attempts=1`` or `guard` for work that must not be
@@ -186,7 +188,7 @@ def guarded(
                     if submission.belongs_to_attempt():
                         raise
                     failure = retries.weighed(_described(error, http_errors))
-                    pause = retries.pause_after(failure)
+                    pause = None if snooze_in(error) else retries.pause_after(failure)
                     if pause is None:
                         handed = submit_failed(connection, submission, error, failure)
                         if reraise or not handed:
@@ -232,7 +234,7 @@ def guarded_async(
                     if submission.belongs_to_attempt():
                         raise
                     failure = retries.weighed(_described(error, http_errors))
-                    pause = retries.pause_after(failure)
+                    pause = None if snooze_in(error) else retries.pause_after(failure)
                     if pause is None:
                         handed = await submit_failed_async(connection, submission, error, failure)
                         if reraise or not handed:
@@ -296,7 +298,7 @@ def submit_failed(
 ) -> Handed | None:
     """Submit failed work; return None if the caller must raise its error instead."""
     with _explained():
-        task_id = submission.hand_over(connection, failure)
+        task_id = submission.hand_over(connection, snooze_in(error) or failure)
     return _logged(submission, failure, Handed(task_id, error)) if task_id else None
 
 
@@ -305,7 +307,7 @@ async def submit_failed_async(
 ) -> Handed | None:
     """Submit failed work like `submit_failed`, on an asynchronous connection."""
     with _explained():
-        task_id = await submission.hand_over_async(connection, failure)
+        task_id = await submission.hand_over_async(connection, snooze_in(error) or failure)
     return _logged(submission, failure, Handed(task_id, error)) if task_id else None
 
 
@@ -331,6 +333,10 @@ def _explained() -> Iterator[None]:
 
 
 def _logged(submission: GuardedWork, failure: Failure, handed: Handed) -> Handed:
+    if snooze_in(handed.error):
+        route = {"queue": submission.queue, "handler": submission.handler}
+        log(logging.INFO, "snooze handed over", task=handed.task_id, **route)
+        return handed
     log(
         logging.WARNING,
         "failure handed over",  # released: log filters match it

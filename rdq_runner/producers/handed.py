@@ -17,7 +17,7 @@ class _Returned:
 
 @dataclass(frozen=True, slots=True)
 class Handed(_Returned):
-    """A failure that was submitted, and the id of its task.
+    """A failure or a `Snooze` that was submitted, and the id of its task.
 
     It is true, so ``if pay(order): ship()`` would ship an unpaid order. Use ``isinstance`` on a
     function's result. If you test that for truth, rdq logs a warning, once for each handler.

@@ -22,6 +22,7 @@ _RELEASES: Final = {
     "0057": "lease_by_place",
     "0059": "recovery_task_by_failure",
     "0061": "lease_by_lane_expiry",
+    "0062": "saved_value",
 }
 """The last step of each release since 0.2.0, and the last relation that it creates."""
 

@@ -1,6 +1,7 @@
 """Runs a handler once, and turns whatever it does into an outcome."""
 
 from rdq_runner.tasks import deploys, hooks, http_errors
+from rdq_runner.tasks.attempt_context import notes_of
 from rdq_runner.tasks.calls import call, call_async
 from rdq_runner.tasks.outcomes import (
     TIMED_OUT,
@@ -9,9 +10,11 @@ from rdq_runner.tasks.outcomes import (
     Failure,
     Outcome,
     Release,
+    Snooze,
     Success,
     describe,
     leaves,
+    snooze_in,
 )
 from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.shortages import handed_back, shortage
@@ -82,6 +85,8 @@ async def attempt_async(handler: Registration, task: Task) -> Outcome:
 
 def outcome_of(error: BaseException, handler: Registration, task: Task) -> Outcome:
     """Return the outcome of an attempt in which the handler raised an exception."""
+    if snoozed := snooze_in(error):
+        return snoozed
     if stopped_when_cancelled(error, task):
         return Release("the handler stopped because it was cancelled")
     # If the handler says that the effect may have happened, the task must not be repeated as if
@@ -93,6 +98,8 @@ def outcome_of(error: BaseException, handler: Registration, task: Task) -> Outco
     failure = failure_of(error, handler)
     if handler.keeps_error and handler.isolation == "thread":
         failure.error = error
+    elif handler.keeps_error:
+        failure.notes = notes_of(task)
     if deploys.may_be_newer(error):
         return deploys.for_another_runner(failure.message, if_edited=failure)
     return failure
@@ -108,7 +115,8 @@ def failure_of(error: BaseException, handler: Registration) -> Failure:
 
 def stopped_when_cancelled(error: BaseException, task: Task) -> bool:
     """Whether an exception only says that the handler stopped as it was asked to."""
-    return task.cancelled and all(issubclass(type(leaf), Cancelled) for leaf in leaves(error))
+    harmless = (Cancelled, Snooze)  # in a group, one member may snooze while another stops
+    return task.cancelled and all(issubclass(type(leaf), harmless) for leaf in leaves(error))
 
 
 def timed_out(seconds: float) -> Failure:

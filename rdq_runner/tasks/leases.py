@@ -21,7 +21,7 @@ from typing import Final
 from uuid import UUID
 
 from rdq_runner.database.rows import Claim
-from rdq_runner.tasks.outcomes import Failure, Outcome, Release
+from rdq_runner.tasks.outcomes import Failure, Outcome, Release, Snoozed
 from rdq_runner.tasks.task import Task
 
 _QUEUE_AND_HANDLER: Final = attrgetter("claim.queue", "claim.handler")
@@ -217,8 +217,10 @@ class Leases:
                 self._timed_out[lease] = None
             lease.outcome = outcome
             lease.ended_at = self._ended_at = now
-            has_failed = isinstance(outcome, Failure | Release)
-            self._failed_in_a_row = self._failed_in_a_row + 1 if has_failed else 0
+            if isinstance(outcome, Failure | Release):
+                self._failed_in_a_row += 1
+            elif not isinstance(outcome, Snoozed):
+                self._failed_in_a_row = 0
             self._finished[lease] = None
             self._notify()
             return True

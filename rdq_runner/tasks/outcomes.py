@@ -36,6 +36,7 @@ _TYPE_BYTES: Final = 255
 _MOST_CAUSES: Final = 100
 _UNAVAILABLE: Final = "details unavailable"
 _LONGEST_WAIT_SECONDS: Final = 1e9
+_LONGEST_SNOOZE: Final = timedelta(days=365)
 
 
 class HandlerError(Exception):
@@ -136,6 +137,13 @@ class MalformedPayload(Permanent):
     """The payload does not have the form that the handler expects."""
 
 
+class CheckpointRefused(Permanent):
+    """A value cannot be a checkpoint, or the handler can have none. The last checkpoint stays.
+
+    It is permanent, because each retry would repeat the work since the last save, and fail again.
+    """
+
+
 class Cancelled(Exception):
     """Raise this in a handler that stops because of `Task.cancelled`.
 
@@ -144,12 +152,41 @@ class Cancelled(Exception):
     """
 
 
+class Snooze(Exception):
+    """Raise this if the task only has to wait: the attempt ends, and the same task is due later.
+
+    It is no failure, so it costs no attempt, and neither ``errors`` nor the queue's rules apply.
+    The task keeps its id, its dedupe key and its place in a strict lane. It becomes a dead letter
+    if it would wait beyond its deadline, or snoozes more than 1,000 times since its last redrive.
+
+    A transactional handler's writes are rolled back. The hooks of `Handlers.around` see the
+    exception, and those of `Handlers.after` hear only of a death. In a guard, or in the first call
+    of a plain function, it stores a delayed task without a failure.
+
+    Of an exception group of snoozes, the longest counts. Beside any error, the attempt fails.
+
+    :param delay: in seconds or as a timedelta. A negative one counts as zero.
+    :param reason: what the task waits for; recorded with the attempt, up to 4 KiB.
+    :raises ValueError: the delay is NaN, or longer than 365 days.
+    """
+
+    def __init__(self, delay: float | timedelta, reason: str | None = None) -> None:
+        _snooze_seconds(delay)
+        super().__init__(delay, reason)
+        self.delay = delay
+        self.reason = reason
+
+    def __str__(self) -> str:
+        return f"for {_snooze_seconds(self.delay):g} s{f': {self.reason}' if self.reason else ''}"
+
+
 Classes = Mapping[type[BaseException], ErrorClass]
 
 _RAISED: Final[Classes] = {
     Transient: "TRANSIENT",
     Permanent: "PERMANENT",
     Ambiguous: "AMBIGUOUS",
+    Snooze: "TRANSIENT",  # the mildest class, so that the errors beside it in a group decide
 }
 
 # A connection that breaks was open before, so the request has probably been sent. A TimeoutError is
@@ -196,6 +233,7 @@ class Failure:
     :param hints: what the exceptions of libraries carry; see `hints`.
     :param is_answer: the chains have an HTTP response.
     :param error: the exception itself, if a hook of `Handlers.after` waits for it. Never stored.
+    :param notes: what a child process has noted for those hooks; see `notes_of`. Never stored.
     """
 
     type: str
@@ -211,6 +249,7 @@ class Failure:
     hints: Json = None
     is_answer: bool = False
     error: BaseException | None = field(default=None, repr=False, compare=False)
+    notes: dict[str, str | None] | None = field(default=None, repr=False, compare=False)
 
     def document(self) -> dict[str, Json]:
         """Return the failure in the form that ``rdq.report`` takes. What is None is left out."""
@@ -234,7 +273,11 @@ class Failure:
         """Return the failure without any text of the handler, for a database that refuses it."""
         kind = self.type.encode("ascii", "replace").decode()
         return Failure(
-            kind, error_class=self.error_class, still_running=self.still_running, error=self.error
+            kind,
+            error_class=self.error_class,
+            still_running=self.still_running,
+            error=self.error,
+            notes=self.notes,
         )
 
 
@@ -243,7 +286,39 @@ class Committed:
     """The handler's own transaction has completed the task, so nothing has to be reported."""
 
 
-Outcome = Success | Failure | Release | Committed
+@dataclass(frozen=True, slots=True)
+class Snoozed:
+    """The handler has raised `Snooze`. PostgreSQL accepts both fields; `delay` is in seconds."""
+
+    delay: float
+    reason: str | None = None
+
+
+Outcome = Success | Failure | Release | Committed | Snoozed
+
+
+def snooze_in(error: BaseException) -> Snoozed | None:
+    """Return the snooze that an exception asks for; None if it is or contains anything else."""
+    if not issubclass(type(error), (Snooze, BaseExceptionGroup)):
+        return None
+    asked = [_or(None, _snoozed, leaf) for leaf in leaves(error)]
+    return max(filter(None, asked), key=lambda each: each.delay) if all(asked) else None
+
+
+def _snoozed(error: BaseException) -> Snoozed | None:
+    if not isinstance(error, Snooze):
+        return None
+    reason = storable.text(str(error.reason)) if error.reason else None
+    return Snoozed(_snooze_seconds(error.delay), reason)
+
+
+def _snooze_seconds(delay: object) -> float:
+    seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
+    if not isinstance(seconds, int | float):
+        raise TypeError(f"a snooze takes seconds or a timedelta, not {type(delay).__name__}")
+    if not seconds <= _LONGEST_SNOOZE.total_seconds():  # true of NaN too
+        raise ValueError(f"a snooze takes a delay of at most {_LONGEST_SNOOZE.days} days")
+    return float(max(seconds, 0))
 
 
 def describe(error: BaseException, errors: Classes = MappingProxyType({})) -> Failure:

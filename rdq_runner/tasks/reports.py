@@ -2,14 +2,14 @@
 
 import logging
 from collections.abc import Callable, Sequence
-from contextvars import Context
 from dataclasses import dataclass, field
 
 from rdq_runner.database.rows import ReportResult
+from rdq_runner.tasks.attempt_context import context_of, notes_of
 from rdq_runner.tasks.calls import Fence
 from rdq_runner.tasks.hooks import name_of
 from rdq_runner.tasks.leases import Lease
-from rdq_runner.tasks.outcomes import Failure
+from rdq_runner.tasks.outcomes import Failure, Snoozed
 from rdq_runner.tasks.task import Task
 from rdq_runner.text.logs import log
 
@@ -48,11 +48,20 @@ def call_hooks(hooks: Sequence[AfterHook], lease: Lease, result: ReportResult | 
             message=failure.message,
             stack=failure.stack,
         )
+        if failure.notes:
+            notes_of(lease.task).update(failure.notes)
         failure.error = None  # its frames refer to the lease, and would wait for the collector
+    elif result and isinstance(snoozed := lease.outcome, Snoozed):
+        report = Report(
+            status=str(result.status),
+            dead_reason=result.dead_reason,
+            error_type="SNOOZED",
+            message=snoozed.reason or "",
+        )
     for hook in hooks:
         try:
             with Fence():
-                Context().run(hook, lease.task, report)
+                context_of(lease.task).run(hook, lease.task, report)
         except BaseException as error:
             fields = {**lease.labels, "hook": name_of(hook), "error_type": type(error).__name__}
             log(logging.ERROR, "hook failed after the report", **fields)

@@ -9,7 +9,7 @@ import random
 from typing import Final
 
 from rdq_runner.tasks.connect_errors import lacks_ipv6
-from rdq_runner.tasks.outcomes import Release, classify
+from rdq_runner.tasks.outcomes import Cancelled, Release, classify
 
 RETRY_SECONDS: Final = 10.0
 NO_THREAD: Final = "the runner's process is short of something: threads"
@@ -20,6 +20,10 @@ _NUMBERS: Final = frozenset(
 
 # The attributes in which libraries keep the system's error.
 _REASONS: Final = ("reason", "os_error", "__cause__")
+
+
+class DatabaseUnavailable(Cancelled):
+    """A handler has waited in vain to read or save its checkpoint."""
 
 
 def handed_back(reason: str) -> Release:
@@ -61,6 +65,8 @@ def _shortage(error: object) -> str | None:
     if isinstance(error, OSError) and error.errno in _NUMBERS:
         short = f"the runner's process is short of something: {error.strerror or error}"
         return None if lacks_ipv6(error) else short
+    if isinstance(error, DatabaseUnavailable):
+        return str(error)
     if type(error) is RuntimeError and str(error) == "can't start new thread":
         return NO_THREAD
     for name in _REASONS:

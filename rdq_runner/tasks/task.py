@@ -12,6 +12,7 @@ from uuid import UUID
 
 from rdq_runner.database.rows import Claim
 from rdq_runner.tasks.outcomes import Cancelled, MalformedPayload
+from rdq_runner.tasks.saved_values import MemoryStore, Store, as_json
 
 
 class Cancellation:
@@ -93,6 +94,7 @@ class Task:
     give_up_at: datetime | None = None
     """The deadline, after which no further attempt starts; None if there is none."""
     cancellation: Cancellation = field(default_factory=Cancellation, repr=False, compare=False)
+    _store: Store = field(default_factory=MemoryStore, repr=False, compare=False)
 
     @classmethod
     def of(cls, claim: Claim) -> "Task":
@@ -115,6 +117,7 @@ class Task:
             "created_at": claim.created_at,
             "give_up_at": claim.give_up_at,
             "cancellation": Cancellation(),
+            "_store": MemoryStore(),
         }
         object.__setattr__(task, "__dict__", fields)
         return task
@@ -141,6 +144,39 @@ class Task:
             return json.loads(self.payload)
         except (ValueError, RecursionError) as error:
             raise MalformedPayload(f"the payload is not JSON: {error}") from error
+
+    def checkpoint(self) -> Any:
+        """Return what this or an earlier attempt has saved last; None only if there is nothing.
+
+        Each call asks the database. It waits and raises as `save_checkpoint` does.
+        """
+        return json.loads(self._store.call("load_checkpoint") or "null")
+
+    def save_checkpoint(self, value: object) -> None:
+        """Store how far the task has got, for its later attempts. It is committed on return.
+
+        Commit your own writes first. The work between the last save and a crash is done again.
+
+        A save waits through about a minute of a database outage. It still works while the runner
+        shuts down, so call `heartbeat` after it to stop there. A task that you have built
+        yourself, as in a unit test, keeps its checkpoint in memory.
+
+        :param value: JSON of at most 64 KiB, whose keys are strings. None clears the checkpoint.
+        :raises CheckpointRefused: the value is anything else, or the handler is transactional. If
+            the handler does not catch this, the task becomes a dead letter at once.
+        :raises Cancelled: the attempt no longer holds the task, as after a timeout or a cancel. Or
+            the outage has lasted, and the task is handed back. Let it end the handler.
+        :raises Transient: the runner's role may not call the function.
+        """
+        self._store.call("save_checkpoint", as_json(value))
+
+    async def checkpoint_async(self) -> Any:
+        """Return the `checkpoint` without blocking the event loop."""
+        return json.loads(await self._store.call_async("load_checkpoint") or "null")
+
+    async def save_checkpoint_async(self, value: object) -> None:
+        """Save like `save_checkpoint`, without blocking the event loop."""
+        await self._store.call_async("save_checkpoint", as_json(value))
 
     @property
     def cancelled(self) -> bool:
@@ -179,3 +215,13 @@ class Task:
 
         self.cancellation.then(tell)
         await done.wait()
+
+
+def store_of(task: Task) -> Store:
+    """Return where a task keeps its values, as for ``call("save_result", json, problem)``."""
+    return task._store
+
+
+def set_store(task: Task, store: Store) -> None:
+    """Say where a task keeps its values, before its handler gets it."""
+    vars(task)["_store"] = store

@@ -20,13 +20,14 @@ from rdq_runner.database.rows import ReportResult
 from rdq_runner.database.sessions import Database
 from rdq_runner.database.version import check_schema
 from rdq_runner.execution.functions import FunctionExecutor
-from rdq_runner.handlers import Handlers, after_hooks
+from rdq_runner.handlers import Handlers, after_hooks, apply_integrations
 from rdq_runner.producers.submit import Name, Payload, TaskOptions, encoded, submit
 from rdq_runner.producers.withdraw import Withdrawal, withdraw
 from rdq_runner.tasks.deploys import fail_if_edited
 from rdq_runner.tasks.leases import Lease, Leases, ids_and_tokens
-from rdq_runner.tasks.outcomes import Failure, Release, Success
+from rdq_runner.tasks.outcomes import Failure, Release, Snoozed, Success
 from rdq_runner.tasks.reports import call_hooks
+from rdq_runner.tasks.snoozes import report_snoozes
 from rdq_runner.tasks.task import Task
 from rdq_runner.testing import statements
 from rdq_runner.testing.statements import Attempt
@@ -39,6 +40,8 @@ _SPARE_NOTHING: Final = Spare(None, math.inf, math.inf)
 
 def make_task(payload: Payload, **fields: Any) -> Task:
     """Make a task to call a handler with. This needs no database.
+
+    It keeps its checkpoint in memory, so a second call with the same task resumes.
 
     :param payload: bytes, text, or any value that `json.dumps` accepts, as for `submit`.
     :param fields: other fields of `Task`, such as ``attempt_no=3``.
@@ -114,6 +117,11 @@ class Sandbox:
         [(status,)] = self.connection.execute(statements.STATUS, [task_id])
         return str(status)
 
+    def checkpoint(self, task_id: UUID) -> Any:
+        """Return the checkpoint of a task, or None if it has none."""
+        [(checkpoint,)] = self.connection.execute(statements.CHECKPOINT, [task_id])
+        return checkpoint
+
     def run_one(self, handlers: Handlers, *queues: str) -> Attempt:
         """Run one attempt at the next due task of these queues, or of all.
 
@@ -130,7 +138,8 @@ class Sandbox:
     def drain(self, handlers: Handlers, *queues: str, limit: int = 1000) -> list[Attempt]:
         """Run attempts until no task can start, and return them. This never waits for a retry.
 
-        Tasks that the handlers submit are run too.
+        Tasks that the handlers submit are run too. A task that has snoozed waits like a retry, so
+        `advance` the time.
 
         :raises AssertionError: there were more than `limit` attempts, or the handler of a task is
             not one of `handlers`.
@@ -139,9 +148,10 @@ class Sandbox:
         while attempt := self._attempt(handlers, queues):
             attempts.append(attempt)
             if len(attempts) > limit:
+                habit = "snoozes" if attempt.error_type == "SNOOZED" else "submits tasks"
                 raise AssertionError(
                     f"there were more than {limit} attempts, the last of {attempt.handler!r}: if"
-                    " no handler submits tasks endlessly, give a higher limit"
+                    f" no handler {habit} endlessly, give a higher limit"
                 )
         return attempts
 
@@ -169,13 +179,14 @@ class Sandbox:
         result = self._report(lease)
         cursor = self.connection.cursor(row_factory=class_row(Attempt))
         [attempt] = cursor.execute(statements.ATTEMPT, [lease.task.id, lease.task.attempt_no])
-        if not isinstance(lease.outcome, Release):
+        if not isinstance(lease.outcome, Release | Snoozed) or (result and result.dead_reason):
             call_hooks(after_hooks(handlers), lease, result)
         return attempt
 
     def _executor(self, handlers: Handlers) -> FunctionExecutor:
         # It is kept, so that async handlers stay on one event loop, as they do in a runner.
         if id(handlers) not in self._executors:
+            apply_integrations(handlers)
             self._executors[id(handlers)] = executor = FunctionExecutor(
                 handlers,
                 self._policies,
@@ -210,6 +221,8 @@ class Sandbox:
                 results = self._rdq.report(ids, tokens, [None])
             case Failure() as failure:
                 results = self._rdq.report(ids, tokens, [failure.document()])
+            case Snoozed():
+                results = report_snoozes(self._rdq, [lease])
             case Release(reason, delay):
                 self._rdq.release(ids, tokens, reason, timedelta(seconds=delay))
         self._leases.settle([lease])

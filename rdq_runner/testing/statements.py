@@ -31,6 +31,7 @@ class Attempt:
 DATABASE_NAME: Final = "select current_database()"
 CREATE_QUEUE: Final = "select rdq.create_queue(%s, %s)"
 STATUS: Final = "select rdq.envelope(%s, brief => true) ->> 'status'"
+CHECKPOINT: Final = "select (select checkpoint from rdq.checkpoint(%s))"
 
 ATTEMPT: Final = """
     select h.outcome, h.error_class, h.error_type, h.message, t.status,

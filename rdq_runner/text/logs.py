@@ -6,7 +6,8 @@ of an error, except with ``--log-errors``. The history of the task has them.
 An application with its own log handlers gets ordinary records. Their message has the event and the
 fields, which are also the attributes ``rdq_event`` and ``rdq_fields``. If there is no handler but
 ours, the lines of a batch are formatted and written together without any records. That saves more
-than a quarter of the runner's CPU time for tasks that succeed.
+than a quarter of the runner's CPU time for tasks that succeed. What an error tracker may want is
+always a record.
 
 ``rdq-runner run`` never waits for whoever reads its log: see `log_writer`. An application's own log
 handlers are called in the runner's threads, so they should not block either.
@@ -55,7 +56,7 @@ def log_each(level: int, event: str, each: Iterable[Fields]) -> None:
         return
     if node := getattr(_THREAD, "node", None):
         lines = [{"node": node, **fields} for fields in lines]
-    if own := _only_handler(level):
+    if (own := _only_handler(level)) and not _may_be_tracked(level):
         own.write(level, event, lines)
         return
     for fields in lines:
@@ -81,10 +82,18 @@ def on_node(target: Callable[..., object], node: str | None = None) -> Callable[
 def configure(log_format: LogFormat, log_level: LogLevel) -> None:
     """Send all logs of the process, ours and those of other libraries, to standard error.
 
+    It does nothing if the application has given the root logger a handler.
+
     :param log_level: leave out what is below this level.
     """
     handler = Lines(JsonFormatter() if log_format == "json" else TextFormatter())
     logging.basicConfig(level=log_level.upper(), handlers=[handler])
+
+
+def receivers() -> list[logging.Handler]:
+    """Return the log handlers to which rdq's records go."""
+    found = LOGGER.handlers + (logging.getLogger().handlers if LOGGER.propagate else [])
+    return [each for each in found if not isinstance(each, logging.NullHandler)]
 
 
 def flush() -> None:
@@ -258,6 +267,13 @@ def _only_handler(level: int) -> Lines | None:
         ):
             return own
     return None
+
+
+def _may_be_tracked(level: int) -> bool:
+    """Whether an error tracker may want a record. Sentry adds no handler, but patches `logging`."""
+    if level == logging.WARNING:
+        return logging.Logger.callHandlers.__module__ != "logging"
+    return level > logging.WARNING
 
 
 def _event(record: logging.LogRecord) -> str:

@@ -28,7 +28,8 @@ from rdq_runner.monitoring.counters import Metrics
 from rdq_runner.tasks.batches import stacks_once
 from rdq_runner.tasks.deploys import fail_if_edited
 from rdq_runner.tasks.leases import Lease, Leases, ids_and_tokens
-from rdq_runner.tasks.outcomes import Committed, Failure, Release, Success
+from rdq_runner.tasks.outcomes import Committed, Failure, Release, Snoozed, Success
+from rdq_runner.tasks.snoozes import report_snoozes
 from rdq_runner.text.logs import log, log_each
 from rdq_runner.text.storable import Json
 from rdq_runner.worker.after_hooks import AfterHooks
@@ -153,12 +154,15 @@ class Reports(Loop):
         releases: dict[Release, list[Lease]] = {}
         attempts: list[Lease] = []
         committed: list[Lease] = []
+        snoozed: list[Lease] = []
         for lease in leases:
             fail_if_edited(rdq, lease)
             if isinstance(lease.outcome, Committed):
                 committed.append(lease)
             elif isinstance(lease.outcome, Release):
                 releases.setdefault(lease.outcome, []).append(lease)
+            elif isinstance(lease.outcome, Snoozed):
+                snoozed.append(lease)
             elif lease.is_resent and isinstance(lease.outcome, Success):
                 with self._separating([lease]):
                     if not self._complete_resent(rdq, lease):
@@ -177,6 +181,9 @@ class Reports(Loop):
         for release, released in releases.items():
             with self._separating(released):
                 self._release(rdq, release, released)
+        if snoozed:
+            with self._separating(snoozed):
+                self._snooze(rdq, snoozed)
         return refused
 
     @contextmanager
@@ -215,6 +222,24 @@ class Reports(Loop):
         if release is NOT_STARTED:  # this runner has no slot for them
             rdq.wake_workers(list({lease.claim.queue for lease in leases}))
 
+    def _snooze(self, rdq: Functions, leases: list[Lease]) -> None:
+        results = report_snoozes(rdq, leases)
+        if not results:  # they are failures now, which the next step reports
+            return
+        settled: list[_Settled] = []
+        for lease, result in zip(leases, results, strict=True):
+            self._metrics.ended([lease], "RELEASED", result.stale, dead_reason=result.dead_reason)
+            if result.dead_reason:
+                self._after.add([lease], {lease.key: result})
+            # Without the handler's reason, which may quote the payload.
+            settled.append((lease, {"outcome": "RELEASED", "reason": "snoozed", **_fate(result)}))
+        self._settle(settled)
+        self._plan_retries(results)
+
+    def _plan_retries(self, results: Iterable[ReportResult]) -> None:
+        if retries := [result.retry_in for result in results if result.retry_in is not None]:
+            self._schedule.due_in(min(retries))
+
     def _complete_resent(self, rdq: Functions, lease: Lease) -> bool:
         """Report a success that took two requests; return False to leave it to a usual report."""
         try:
@@ -252,9 +277,7 @@ class Reports(Loop):
         settled = self._succeeded([lease for lease in leases if lease.key not in results])
         settled += self._ended([lease for lease in leases if lease.key in results], results)
         self._settle(settled)
-        retries = [result.retry_in for result in answer if result.retry_in is not None]
-        if retries:
-            self._schedule.due_in(min(retries))
+        self._plan_retries(answer)
         return None
 
     def _succeeded(self, leases: Sequence[Lease]) -> list[_Settled]:
@@ -278,10 +301,7 @@ class Reports(Loop):
                 "outcome": outcome,
                 "error_type": failure and failure.type,
                 "error_class": result.error_class,
-                "status": result.status,
-                "next_attempt_at": result.next_attempt_at,
-                "dead_reason": result.dead_reason,
-                "stale": result.stale or None,
+                **_fate(result),
             }
             settled.append((lease, fields))
         for kind, group in alike.items():
@@ -324,6 +344,16 @@ class Reports(Loop):
                     if bool(fields.get("stale")) is is_stale
                 ),
             )
+
+
+def _fate(result: ReportResult) -> dict[str, object]:
+    """Return what the log says about a task after a report."""
+    return {
+        "status": result.status,
+        "next_attempt_at": result.next_attempt_at,
+        "dead_reason": result.dead_reason,
+        "stale": result.stale or None,
+    }
 
 
 def _failures(leases: Iterable[Lease]) -> Iterator[Json]:

@@ -28,7 +28,7 @@ const exchangeSQL = `
 	  code_version => nullif($7::text, ''), spare => make_interval(secs => $8::float8), request_id => $9::text
 	)`
 
-// exchange sends the first report of each claim, which is no release, and returns new claims.
+// exchange sends the first report of each claim, a success or a failure, and returns new claims.
 func (c *calls) exchange(ctx context.Context, reports []*claim, room int, spare *float64, request string) ([]*claim, error) {
 	// With null for "all have succeeded", the database takes a faster path.
 	var failures []*string
@@ -93,9 +93,12 @@ func (c *calls) exchange(ctx context.Context, reports []*claim, room int, spare 
 
 var beyondASCII = regexp.MustCompile(`[^[:ascii:]]|\\u202[89]`)
 
-// report sends the first report of one claim, or of several that are released for one reason.
+// report sends the first report of one claim, or of several that snooze or are released for one reason.
 func (c *calls) report(ctx context.Context, claims []*claim) error {
 	r := claims[0].reports[0]
+	if r.snooze != nil {
+		return c.reportSnoozes(ctx, claims)
+	}
 	if r.release != "" {
 		ids, tokens := keys(claims)
 		deadReasons := map[pgtype.UUID]string{}
@@ -121,6 +124,42 @@ func (c *calls) report(ctx context.Context, claims []*claim) error {
 		_, err = c.exchange(ctx, claims, 0, nil, "")
 	}
 	return err
+}
+
+// reportSnoozes does not leave a snooze to be repeated that the database would refuse for ever.
+func (c *calls) reportSnoozes(ctx context.Context, claims []*claim) error {
+	err := c.snoozeMany(ctx, claims)
+	switch {
+	case lacksFunction(err):
+		for _, snoozed := range claims {
+			r := &snoozed.reports[0]
+			*r = failed(describe(Transient(needsUpgrade(err), RetryAfter(r.snooze.delay))))
+		}
+		return c.report(ctx, claims)
+	case len(claims) == 1 && strings.HasPrefix(sqlState(err), "22"):
+		// The database's encoding lacks a character of the reason.
+		r := &claims[0].reports[0]
+		r.snooze = &snooze{r.snooze.delay, beyondASCII.ReplaceAllLiteralString(r.snooze.reason, "?")}
+		return c.snoozeMany(ctx, claims)
+	}
+	return err
+}
+
+func (c *calls) snoozeMany(ctx context.Context, claims []*claim) error {
+	ids, tokens := keys(claims)
+	delays, reasons := make([]string, len(claims)), make([]string, len(claims))
+	for i, snoozed := range claims {
+		s := snoozed.reports[0].snooze
+		delays[i], reasons[i] = fmt.Sprintf("%f seconds", s.delay.Seconds()), s.reason
+	}
+	answered := 0
+	return c.query(ctx, func(row scanner) error {
+		v := &claims[answered].reports[0].verdict
+		answered++
+		return row.Scan(&v.stale, &v.deadReason)
+	}, `select stale, coalesce(dead_reason, '')
+		from rdq.snooze_many(rdq.unless_locked($1::uuid[], $2::uuid[]), $2::uuid[], $3::text[]::interval[], $4::text[])`,
+		ids, tokens, delays, reasons)
 }
 
 // untilDue returns the time until a task is due, at most the poll interval. It is negative if one

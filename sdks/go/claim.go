@@ -23,6 +23,7 @@ type claim struct {
 	task      Task[[]byte]
 	lease     time.Duration
 	pool      *pgxpool.Pool
+	sessions  *sessionPool // for its checkpoint
 	log       *slog.Logger
 	ctx       context.Context
 	cancel    context.CancelCauseFunc
@@ -31,8 +32,9 @@ type claim struct {
 	alarm     *time.Timer                     // reports the timeout of a handler that does not return
 	restarted atomic.Pointer[context.Context] // see restartClock
 
-	completed atomic.Bool           // the handler's transaction completes the task
-	unstarted atomic.Pointer[error] // why there is no connection for that transaction
+	transactional atomic.Bool           // the handler is one of HandleTx
+	completed     atomic.Bool           // the handler's transaction completes the task
+	unstarted     atomic.Pointer[error] // why there is no connection for that transaction
 
 	renewedAt time.Time // guarded by leases.mu
 
@@ -49,6 +51,7 @@ type claim struct {
 type report struct {
 	failure *string // as JSON
 	logged  *Failure
+	snooze  *snooze
 	release string        // why the task is handed back, which costs no attempt
 	delay   time.Duration // of a release
 	refusal error         // what has led to a release
@@ -148,6 +151,7 @@ func (c *claim) judge(ctx context.Context, err error, timeout time.Duration) eve
 		err = context.Cause(ctx)
 	}
 	deadline, limited := ctx.Deadline()
+	snoozed := snoozeIn(err)
 	switch unstarted := c.unstarted.Load(); {
 	case err == nil && c.completed.Load():
 		// If that transaction was rolled back, a success would lose the work. The lease expires then.
@@ -160,6 +164,8 @@ func (c *claim) judge(ctx context.Context, err error, timeout time.Duration) eve
 	case context.Cause(ctx) == ErrTimedOut, ctx.Err() == nil && limited && !time.Now().Before(deadline):
 		// A socket that has the context's deadline may notice it first.
 		e.timeout, e.end = timedOut(timeout, Describe(err).Stack), &stopped
+	case snoozed != nil:
+		e.end = &report{snooze: snoozed}
 	case ctx.Err() != nil:
 		// After a cancellation, libraries return all kinds of errors, and none is the task's fault.
 		e.end = &stopped

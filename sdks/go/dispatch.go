@@ -15,6 +15,7 @@ func (x *exchanger) start(claims []*claim) {
 	x.request = rand.Text()
 	for _, c := range claims {
 		c.ctx, c.cancel = context.WithCancelCause(x.handling)
+		c.sessions, c.task.checkpoint = &x.sessions, claimedCheckpoint{c}
 	}
 	for _, older := range x.leases.add(claims) {
 		older.lose()

@@ -37,11 +37,12 @@ type exchanger struct {
 	observer           observer
 
 	// Other goroutines use only these.
-	leases  leases
-	events  chan event
-	done    <-chan struct{} // nobody reads events any more
-	due     signal          // a notification has arrived
-	overdue signal          // the shutdown waits for no handler any more
+	leases   leases
+	sessions sessionPool
+	events   chan event
+	done     <-chan struct{} // nobody reads events any more
+	due      signal          // a notification has arrived
+	overdue  signal          // the shutdown waits for no handler any more
 
 	running, hung int      // handlers, and those of them that have timed out
 	fresh         int      // handlers that the last claim has started
@@ -224,14 +225,17 @@ func (x *exchanger) reportBesideClaim(ctx context.Context, reports []*claim, roo
 	return err
 }
 
-func (c *claim) goesApart() bool { return c.refused || c.reports[0].release != "" }
+func (c *claim) goesApart() bool {
+	return c.refused || c.reports[0].release != "" || c.reports[0].snooze != nil
+}
 
-// reportApart sends releases, in a call for each reason, and the reports that were refused, each
-// in a call of its own.
+// reportApart sends snoozes in one call, releases in a call for each reason, and the reports that were
+// refused, each in a call of its own.
 func (x *exchanger) reportApart(ctx context.Context) error {
 	groups := map[any][]*claim{}
 	for _, c := range x.unreported {
-		if reason := c.reports[0].release; !c.refused && reason != "" {
+		if !c.refused && c.goesApart() {
+			reason := c.reports[0].release // empty for a snooze
 			groups[reason] = append(groups[reason], c)
 		} else if c.refused && !time.Now().Before(c.retryAt) {
 			groups[c] = []*claim{c}

@@ -9,7 +9,8 @@ import (
 )
 
 // Guard does some work now, and submits the task only if that fails or panics, with the failure as
-// its first attempt. It returns that task, or nil if the work has succeeded.
+// its first attempt. It returns that task, or nil if the work has succeeded. If the work returns a
+// [Snooze], the task has that delay and no failure.
 //
 // Without an error, the work is done or stored, and a consumer may acknowledge its message. Derive
 // [SubmitOpts.ID] from the message, so that a redelivery makes no second task.
@@ -75,6 +76,10 @@ func (c *Client[Tx]) handOver(ctx context.Context, submit submitter, task encode
 		return nil, failed
 	}
 	failure := describe(failed)
+	delay, hasSnoozed := Snoozed(failed)
+	if hasSnoozed {
+		task, failure = task.delayed(delay), described{Failure: Failure{Class: classSnoozed}}
+	}
 	failure.UnlessRunning = true
 	submitted, err := submit(ctx, task, failure)
 	if err != nil {
@@ -85,9 +90,13 @@ func (c *Client[Tx]) handOver(ctx context.Context, submit submitter, task encode
 		submitted.Outcome == OutcomeJoined && mayWorkFor(ctx, func(r *runningTask) bool { return r.ID == submitted.ID }) {
 		return nil, failed
 	}
-	// Only the type, because a message may quote the payload.
-	cmp.Or(c.config.Logger, slog.Default()).WarnContext(ctx, "rdq: handed a failure over",
-		"task_id", submitted.ID, "queue", task.queue, "error_type", failure.Type)
+	log := cmp.Or(c.config.Logger, slog.Default())
+	if hasSnoozed {
+		log.InfoContext(ctx, "rdq: handed a snooze over", "task_id", submitted.ID, "queue", task.queue)
+	} else {
+		// Only the type, because a message may quote the payload.
+		log.WarnContext(ctx, "rdq: handed a failure over", "task_id", submitted.ID, "queue", task.queue, "error_type", failure.Type)
+	}
 	return &submitted, nil
 }
 

@@ -32,7 +32,8 @@ type TaskInfo struct {
 	CreatedAt      time.Time
 	GiveUpAt       time.Time // zero if there is no deadline
 
-	claim *claim // nil in a task that a test has made
+	claim      *claim // nil in a task that a test has made
+	checkpoint checkpointStore
 }
 
 // LogValue names the attempt without its payload and headers, so that a task is safe to log.

@@ -39,6 +39,9 @@ func (o *observer) ended(c *claim, r report) {
 	case r.stale:
 		outcome = "STALE"
 		log.Debug("rdq: a report was stale", "task_id", task.ID)
+	case r.snooze != nil:
+		outcome = "RELEASED"
+		log.Debug("rdq: a task has snoozed", "task", task, "delay", r.snooze.delay)
 	case r.release != "":
 		outcome = "RELEASED"
 		why := []any{"task", task, "reason", r.release}
@@ -56,11 +59,11 @@ func (o *observer) ended(c *claim, r report) {
 		log.Warn("rdq: a task is a dead letter", "task_id", task.ID, "task", task, "reason", r.deadReason)
 	}
 	if o.config.Metrics != nil {
-		o.measure(c, outcome, r.verdict)
+		o.measure(c, outcome, r)
 	}
 }
 
-func (o *observer) measure(c *claim, outcome string, v verdict) {
+func (o *observer) measure(c *claim, outcome string, r report) {
 	defer func() {
 		if value := recover(); value != nil && o.isNew([3]string{}) {
 			o.config.Logger.Error("rdq: the function for metrics has panicked", "error", fmt.Sprint(value))
@@ -74,14 +77,17 @@ func (o *observer) measure(c *claim, outcome string, v verdict) {
 		}
 		o.config.Metrics(name, all, value)
 	}
-	sample("rdq_attempts_total", labels{"outcome": outcome, "error_class": v.class}, 1)
+	sample("rdq_attempts_total", labels{"outcome": outcome, "error_class": r.class}, 1)
+	if r.snooze != nil && r.deadReason != "" {
+		sample("rdq_dead_letters_total", labels{"reason": r.deadReason}, 1)
+	}
 	if outcome == "STALE" || outcome == "RELEASED" {
 		return
 	}
 	sample("rdq_attempt_duration_seconds", labels{}, cmp.Or(c.endedAt, time.Now()).Sub(c.claimedAt).Seconds())
 	switch {
-	case v.deadReason != "":
-		sample("rdq_dead_letters_total", labels{"reason": v.deadReason}, 1)
+	case r.deadReason != "":
+		sample("rdq_dead_letters_total", labels{"reason": r.deadReason}, 1)
 	case outcome == "FAILED":
 		sample("rdq_retries_total", labels{}, 1)
 	case c.task.AttemptNo > 1:

@@ -52,6 +52,7 @@ type SubmitOpts struct {
 	HandlerVersion string `json:"handler_version,omitzero"`
 	// Err hands over work that has already failed: it is recorded as the first attempt. Outside a
 	// transaction, the submit then waits out a short outage as [Client.Guard] does, until its context ends.
+	// A [Snooze] only delays the task.
 	Err error `json:"-"`
 }
 
@@ -85,7 +86,8 @@ const (
 // encoded is a task as the database takes it.
 type encoded struct {
 	queue, handler, contentType string
-	id, lane                    string // as in the options
+	id, lane                    string        // as in the options
+	delay                       time.Duration // as in the options
 	payload                     []byte
 	options                     *string // JSON; without it, the database takes a faster path
 }
@@ -96,11 +98,21 @@ func (t encoded) withID() encoded {
 		return t
 	}
 	t.id = newID()
-	rest := "}"
+	return t.withOption(fmt.Sprintf(`"task_id":%q`, t.id))
+}
+
+// delayed returns the task with at least this delay.
+func (t encoded) delayed(delay time.Duration) encoded {
+	t.delay = max(t.delay, delay)
+	return t.withOption(fmt.Sprintf(`"delay":%f`, t.delay.Seconds()))
+}
+
+// withOption appends a member to the options. Of two with one key, a jsonb keeps the last.
+func (t encoded) withOption(member string) encoded {
+	options := "{" + member + "}"
 	if t.options != nil {
-		rest = "," + strings.TrimPrefix(*t.options, "{")
+		options = strings.TrimSuffix(*t.options, "}") + "," + member + "}"
 	}
-	options := fmt.Sprintf(`{"task_id":%q%s`, t.id, rest)
 	t.options = &options
 	return t
 }
@@ -169,7 +181,7 @@ func (c *Config) encodeAt(ctx context.Context, payload Payload, given *SubmitOpt
 			return task, fmt.Errorf("rdq: encode the payload: %w", err)
 		}
 	}
-	task.handler, task.id, task.lane = payload.Kind(), opts.ID, opts.Lane
+	task.handler, task.id, task.lane, task.delay = payload.Kind(), opts.ID, opts.Lane, opts.Delay
 	if c.InjectHeaders != nil {
 		headers := map[string]string{}
 		c.InjectHeaders(ctx, headers)
@@ -194,7 +206,9 @@ func (o SubmitOpts) encode(sent repeats, index int) (*string, error) {
 		Seconds float64         `json:"delay,omitzero"`
 		Error   json.RawMessage `json:"error,omitzero"`
 	}{SubmitOpts: o, Seconds: o.Delay.Seconds()}
-	if o.Err != nil {
+	if delay, ok := Snoozed(o.Err); ok {
+		wire.Seconds = max(o.Delay, delay).Seconds()
+	} else if o.Err != nil {
 		wire.Error = json.RawMessage(sent.once(describe(o.Err).encode(), index))
 	}
 	data, err := json.Marshal(wire)

@@ -38,6 +38,7 @@ func (g *guardedTx) Rollback(context.Context) error {
 // inTransaction does some work in a transaction that also completes the task.
 func (c *claim) inTransaction(ctx context.Context, work func(context.Context, pgx.Tx) error) error {
 	askedAt, untimed := time.Now(), c.untimed(ctx)
+	c.transactional.Store(true)
 	c.unstarted.Store(&errWaiting)
 	conn, tx, err := c.borrow(untimed)
 	if err != nil {

@@ -70,8 +70,9 @@ type Worker struct {
 
 // NewWorker returns a worker with the handlers that are registered by now. It does not connect yet.
 //
-// A running worker opens up to four connections with the pool's configuration, beyond its MaxConns.
-// Only [HandleTx] borrows from the pool. Behind a transaction pooler, the worker polls.
+// A running worker opens up to four connections with the pool's configuration, beyond its MaxConns,
+// and up to four more if handlers use checkpoints. Only [HandleTx] borrows from the pool.
+// Behind a transaction pooler, the worker polls.
 func NewWorker(pool *pgxpool.Pool, config *WorkerConfig) (*Worker, error) {
 	if pool == nil || config == nil || len(config.Queues) == 0 || config.Handlers == nil || len(config.Handlers.byKind) == 0 {
 		return nil, invalid("a worker needs a pool, a queue and a handler")
@@ -141,12 +142,14 @@ func (w *Worker) run(ctx context.Context, untilIdle bool) error {
 		aside:    calls{*newSession("report"), &w.config, nil},
 		handlers: w.handlers, observer: observer{Worker: w},
 		claiming: claiming, handling: handling, untilIdle: untilIdle, stop: stop,
-		leases: leases{held: map[*claim]struct{}{}, short: make(signal, 1)},
-		events: make(chan event, w.config.Concurrency), done: reporting.Done(),
+		leases:   leases{held: map[*claim]struct{}{}, short: make(signal, 1)},
+		sessions: sessionPool{newSession: newSession, slots: make(chan struct{}, mostSessions)},
+		events:   make(chan event, w.config.Concurrency), done: reporting.Done(),
 		due: make(signal, 1), overdue: make(signal, 1), request: rand.Text(),
 	}
 	defer x.close()
 	defer x.aside.close()
+	defer x.sessions.close()
 	if err := x.check(); err != nil {
 		return err
 	}

@@ -100,14 +100,28 @@ begin
   -- Reads redriven_undecided, where those that were sent first mostly come first.
   for task in
     select
-      o.task_id, (select a.finished_at from rdq._last_failure(o.task_id, o.life) a) >= greatest(run.round_began_at, o.sent_at) as fails,
+      o.task_id, rdq._is_snooze(latest.outcome, latest.error_type) as has_snoozed,
+      case
+        when latest.outcome not in ('RELEASED', 'SUCCEEDED') then latest.finished_at
+        -- No need to read a long row of snoozes if a failure would have ended the extra attempt, or if they are all
+        -- the attempts of this life.
+        when latest.outcome is null or run.is_recovery then null
+        when (
+          select a.life < o.life from rdq.attempt a
+          where a.task_id = o.task_id and a.attempt_no = latest.attempt_no - rdq._snoozes_in(latest.detail)
+        ) then null
+        else (select a.finished_at from rdq._last_failure(o.task_id, o.life) a)
+      end >= greatest(run.round_began_at, o.sent_at) as fails,
       (select l.expires_at from rdq.lease l where l.task_id = o.task_id) >= rdq._sent_from() as is_at_broker
     from rdq.redriven o
+    left join lateral (
+      select a.* from rdq.attempt a where a.task_id = o.task_id order by a.attempt_no desc limit 1
+    ) latest on latest.life = o.life
     where o.redrive_id = run.run_id and o.outcome is null
   loop
     if task.fails then
       failing := array_append(failing, task.task_id);
-    elsif task.is_at_broker is not true then
+    elsif task.is_at_broker is not true and not task.has_snoozed then
       untried := untried + 1;
       exit when untried > 1000;
     end if;

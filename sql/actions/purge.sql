@@ -117,6 +117,12 @@ begin
       with origin as (delete from rdq.origin o where o.task_id = any (dead || succeeded))
       delete from rdq.trip p where p.task_id = any (dead || succeeded);
     end if;
+    if exists (select from rdq.saved_value) then
+      delete from rdq.saved_value s where s.task_id = any (dead || succeeded);
+    end if;
+    if exists (select from rdq.parked_deadline) then
+      delete from rdq.parked_deadline p where p.task_id = any (dead || succeeded);
+    end if;
     delete from rdq.edited e where e.task_id = any (dead || succeeded);
     with gone as (
       delete from rdq.task t where t.id = any (dead || succeeded) returning t.id, t.dedupe_key is not null as has_key

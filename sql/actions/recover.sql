@@ -13,6 +13,9 @@ language sql stable
 return coalesce(
   case
     when letter.reason = 'CANCELLED' then 'cancelled'
+    -- An earlier failure is not its cause.
+    when rdq._died_of_snoozing(letter.error_class, letter.error_type)
+      then case letter.reason when 'DEADLINE' then 'deadline' else 'no_failure' end
     -- _verdict_of_extra() has put it back as it was.
     when failure.extra is not null and failure.finished_at > letter.dead_at then null
     -- It may kill workers.
@@ -71,7 +74,10 @@ begin
       case when t.has_key then rdq._is_withdrawn(g.id, l.life) end as is_withdrawn,
       t.has_key and (settings.lane_order <> 'strict' or t.lane is null) and (x.letter).task_id is not null as may_be_stale,
       coalesce((x.letter).dead_at, (o.own).finished_at) as since,
-      case when d.life is not null then d.give_up_at else least(rdq._deadline(l.life, t.give_up_at, f.failure), (
+      case when d.life is not null then d.give_up_at else least(coalesce(
+        (select k.give_up_at from rdq._kept_deadline(g.id, l.life) k where (x.letter).reason = 'BEHIND'),
+        rdq._deadline(l.life, t.give_up_at, f.failure)
+      ), (
         -- The first attempt has the expiry that its sender gave the work. It binds recovery also after a redrive has failed.
         select a.life_deadline from rdq.attempt a
         where (x.letter).life > 0 and a.task_id = g.id and a.attempt_no = 1 and (a.life = 0 and a.extra is null) is true
@@ -111,10 +117,16 @@ begin
     end,
     why.obstacle, t.handler::text, t.lane_id, t.life, t.seq, t.give_up_at, t.since, t.letter, t.due_at, t.failure, t.own
   from task t
+  left join lateral (
+    select a.asked_until, a.life = t.life and rdq._is_snooze(a.outcome, a.error_type) as is_snooze, a.extra
+    from rdq.attempt a where a.task_id = t.id and t.life is not null order by a.attempt_no desc limit 1
+  ) latest on true
   cross join lateral (
     select coalesce(
       case when t.life is null then 'gone' when t.is_withdrawn then 'withdrawn' end,
       'source_' || rdq._left_out(goes_back, t.noted, t.letter, t.failure),
+      -- Its own attempt has snoozed since its failure, so it is no longer retrying.
+      case when latest.is_snooze and latest.extra is null and (t.letter).task_id is null then 'no_failure' end,
       rdq._recovery_exclusion(
         settings, t.letter, t.failure, is_recent => t.since >= oldest, is_late => t.give_up_at <= moment,
         may_have_happened => settings.ambiguous_attempts = 1 and exists (
@@ -128,9 +140,8 @@ begin
         -- It runs, or is about to.
         when t.is_out or (t.letter).task_id is null and (t.due_at > moment + interval '1 second') is not true
           then 'under_way'
-        -- A release may have asked for a delay too.
-        when (select a.asked_until from rdq.attempt a where a.task_id = t.id order by a.attempt_no desc limit 1)
-          > moment or (t.failure).asked_until > moment then 'retry_after'
+        -- A release or a snooze may have asked for a delay too.
+        when latest.asked_until > moment or (t.failure).asked_until > moment then 'retry_after'
         when t.id in (
           select w.id
           from rdq._runs_of_people(settings.queue) r
@@ -248,6 +259,11 @@ begin
   moved := moved || rdq._take_letters(array(select s.task_id from unnest(sent) s where (s.letter).task_id is not null));
   if moved = '{}' then
     return moved;
+  end if;
+  if run_id is null then
+    -- If this task has snoozed as an earlier probe, nobody may have read how that ended.
+    delete from rdq.redriven o
+    where o.task_id = any (moved) and (o.redrive_id = sent[1].redrive_id and o.outcome is not null) is true;
   end if;
   insert into rdq.redriven select s.* from unnest(sent) s where s.task_id in (select unnest(moved));
   perform rdq._schedule(array(select t from unnest(tickets) t where t.task_id in (select unnest(moved))));

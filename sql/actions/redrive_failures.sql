@@ -102,20 +102,12 @@ begin
         where t.id = k.task_id
         limit 1
       ) t
-      -- As in _bury(), a release counts only if releases were the cause.
       left join lateral (
-        select a as attempt
-        from rdq.attempt a
-        where a.task_id = k.task_id and a.life = k.life and (a.outcome <> 'RELEASED' or k.reason = 'UNROUTABLE')
-        order by a.attempt_no desc
-        limit 1
+        select a::rdq.attempt as attempt from rdq._fatal_attempt(k.task_id, k.reason) a where a.life = k.life
       ) latest on true
       left join lateral (
-        select a as attempt
-        from rdq.attempt a
-        where a.task_id = t.sent_id and (a.life < k.life or a.finished_at < began_at) and (a.outcome <> 'RELEASED' or k.reason = 'UNROUTABLE')
-        order by a.attempt_no desc
-        limit 1
+        select a::rdq.attempt as attempt
+        from rdq._fatal_attempt(t.sent_id, k.reason, before_life => k.life, before_time => began_at) a
       ) earlier on true
       cross join lateral (select rdq._cause_of(t.handler, latest.attempt, k.reason) offset 0) c (fingerprint)
     )

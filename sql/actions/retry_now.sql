@@ -21,7 +21,9 @@ begin
       or rdq._lock_ticket('rdq.due', (select d.ctid from rdq.due d where d.task_id = task.id), task.id);
   end loop;
   select d.* into ticket from rdq.due d where d.task_id = task.id and status = 'PENDING';
-  if exists (select from rdq._causing_attempt(ticket.task_id, ticket.life)) then
+  if exists (select from rdq._causing_attempt(ticket.task_id, ticket.life))
+    or exists (select from rdq._final_snooze(ticket.task_id, ticket.life))
+  then
     next_attempt_at := coalesce((rdq._bring_forward(array[task.id]))[1].due_at, ticket.due_at);
   elsif rdq._scheduled_ahead(ticket, clock_timestamp()) is not null then
     next_attempt_at := coalesce((rdq._correct_due_times(array[task.id]))[1].due_at, ticket.due_at);
@@ -43,8 +45,9 @@ $$;
 comment on function rdq.retry_now(uuid, text) is
 'Makes a retrying task due now, and wakes the workers. Its budget, its deadline and its place in a strict lane stay as
 they are, so if it fails again, it is one attempt closer to its death. A task that is due already stays as it is. The
-task''s own `retry_after` is cut short like any backoff. A task that has not failed is accepted if it waits only because
-the clock was ahead when it was submitted or redriven; `rdq.correct_times` repairs all of those.
+task''s own `retry_after` is cut short like any backoff, and so is a snooze. Another task that has not failed is
+accepted if it waits only because the clock was ahead when it was submitted or redriven; `rdq.correct_times`
+repairs all of those.
 
 `held_by` is `queue_paused`, `paused` or `breaker` if the task cannot start even so. `rdq.resume_queue` and
 `rdq.resume_lane` end these.

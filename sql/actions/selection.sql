@@ -232,7 +232,12 @@ language sql stable
 -- Inlined. It finds letters as _letters_among() does, if its caller has the same settings.
 as $$
   select t.queue, coalesce(
-    (select coalesce((select 'retrying' from rdq._last_failure(d.task_id, d.life)), 'waiting') from rdq.due d where d.task_id = t.id),
+    (
+      select coalesce(
+        (select 'retrying' from rdq._causing_attempt(d.task_id, d.life, counts_release => false)), 'waiting'
+      )
+      from rdq.due d where d.task_id = t.id
+    ),
     (select 'running' from rdq.lease l where l.task_id = t.id),
     (select 'dead' from rdq.dead d where d.task_id between t.id and t.id order by d.task_id limit 1),
     (select 'archived' from rdq.archived a where a.task_id between t.id and t.id order by a.task_id limit 1),

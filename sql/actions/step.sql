@@ -44,7 +44,10 @@ as $$
 declare
   own_actor constant text := current_setting('rdq.actor', true);
   waited_for constant text := run.state_code;
+  -- Each step looks at all tasks that snooze, which may go on for months. So they delay DONE only for so long.
+  snoozes_awaited_for constant interval := '1 hour';
   pressure record;
+  awaited rdq.run;
 begin
   run := rdq._count_outcomes(run);
   if run.state <> 'RUNNING' then
@@ -52,14 +55,18 @@ begin
   end if;
   run.stepped_at := clock_timestamp();
   run.state_code := null;
-  run := rdq._opened_if_proven(rdq._halted_if_failing(run));
+  run := rdq._halted_if_failing(run);
   if run.state <> 'RUNNING' then
     return rdq._saved(run);
   end if;
-  pressure := rdq._pressure(run);
+  pressure := rdq._run_pressure(run);
+  run.is_open := run.is_open or rdq._has_passed_trial(run, pressure.snoozing, pressure.snoozing_in_round);
   -- What is done to the tasks is the operator's deed, not that of the worker whose tick does it.
   perform set_config('rdq.actor', run.actor, true);
-  run := rdq._work(rdq._under_pressure(run, pressure.backlog, pressure.holds), max_tasks, pressure.held, pressure.holds);
+  run := rdq._work(
+    rdq._under_pressure(run, pressure.backlog, pressure.holds), max_tasks, holds => pressure.holds,
+    held => pressure.snoozing_in_round + case when rdq._is_on_trial(run) then 0 else pressure.held end
+  );
   perform set_config('rdq.actor', own_actor, true);
   -- Nothing else can be sent, and all that is out waits behind dead letters. Unless those are its own, another run may be about to
   -- send them, so it looks twice.
@@ -71,7 +78,11 @@ begin
   elsif run.state_code = 'dead_head' then
     run.state_code := 'lanes';
   end if;
-  if run.state = 'RUNNING' and not rdq._has_pending(run.run_id) and not rdq._may_halt_yet(run) then
+  awaited := run;
+  if run.sent_at < clock_timestamp() - snoozes_awaited_for then
+    awaited.done := run.done - pressure.snoozing;
+  end if;
+  if run.state = 'RUNNING' and not rdq._has_pending(run.run_id) and not rdq._may_halt_yet(awaited) then
     run.state := 'DONE';
     run.state_code := null;
     run.state_reason := null;
@@ -82,8 +93,8 @@ begin
 end
 $$;
 
--- Applies the verb of a run to its next tasks, and says in state_code what it then waits for. held and holds are those of
--- _pressure().
+-- Applies the verb of a run to its next tasks, and says in state_code what it then waits for. held is for
+-- _room_in(), and holds is that of _run_pressure().
 create or replace function rdq._work(run rdq.run, max_tasks integer, held bigint, holds jsonb) returns rdq.run
 language plpgsql
 as $$

@@ -187,7 +187,7 @@ declare
     cross join lateral (
       select d as ticket from rdq.due d
       -- A task that was selected as unroutable goes even if its handler is back by now.
-      where d.task_id = g.id and (exists (select from rdq._last_failure(d.task_id, d.life))
+      where d.task_id = g.id and (exists (select from rdq._causing_attempt(d.task_id, d.life, counts_release => false))
         or (select x.life from rdq._declined x where x.task_id = d.task_id) = d.life)
       for update skip locked
     ) d

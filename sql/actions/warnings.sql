@@ -164,11 +164,12 @@ declare
   sample constant uuid[] := array(
     select d.task_id from rdq._letters_of(run, criteria, task_ids) d where run.patch is not null order by uuid_hash_extended(d.task_id, 0) limit 1000
   );
+  of_checkpoints constant text[] := rdq._checkpoint_warnings(run, criteria, task_ids);
 begin
   if run.patch is null then
-    return '{}';
+    return of_checkpoints;
   end if;
-  return array(
+  return of_checkpoints || array(
     with patched as (
       select f.field, f.value from rdq._field_values(jsonb_build_object('$', run.patch)) f
       where f.type <> 'null' and f.field not like '%[*]'
@@ -195,6 +196,29 @@ begin
       group by s.field
       having count(distinct s.value) > 1
     )
+  );
+end
+$$;
+
+-- Warns of checkpoints that were saved for another payload or handler than their tasks will have.
+create or replace function rdq._checkpoint_warnings(run rdq.run, criteria jsonb, task_ids uuid[]) returns text[]
+language plpgsql stable
+-- Runs with the settings of _edit_warnings().
+as $$
+begin
+  if num_nonnulls(run.patch, run.edit, run.to_handler) = 0 then
+    return '{}';
+  end if;
+  -- No sample, which could miss the one mailing among many letters.
+  return array(
+    select count(*) || rdq._inflected(
+      ' {has|have} a checkpoint, which is kept: {it goes|they go} on from there, and may skip work that this edit adds '
+      'or changes; to start again, clear the checkpoint first', count(*)
+    )
+    from rdq._letters_of(run, criteria, task_ids) d
+    cross join lateral rdq._saved_values(d.task_id) s
+    where exists (select from rdq.saved_value) and s.kind = 'checkpoint'
+    having count(*) > 0
   );
 end
 $$;

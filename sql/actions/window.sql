@@ -8,6 +8,8 @@
 -- Slow start earns its speed, as a connection does in TCP: an unfixed bug meets ten tasks, and a good fix doubles the speed with
 -- every round trip. In a broker's source a success takes minutes, so each allows ten more. Only released calls ask for a trial.
 --
+-- A task that snoozes is neither a success nor a failure. Until it is due again, another may go in its place.
+--
 -- A resume begins a new round, which has earned nothing yet. A slow start sends new first tasks, then the rest, and last what was
 -- failing or dead, so that a few hopeless tasks cannot halt every round. Where an order is kept, those have to come first.
 
@@ -57,7 +59,8 @@ create or replace function rdq._window_size(run rdq.run) returns bigint
 language sql immutable
 return case when not run.is_open then run.window_first + coalesce(run.window_growth, 0) * run.round_succeeded end;
 
--- Returns how many tasks a run may take now, and what limits that; null if only max_tasks does. held is that of _pressure().
+-- Returns how many tasks a run may take now, and what limits that; null if only max_tasks does.
+-- held counts the tasks that are out and take no room: they snooze or, except in a trial, their lanes hold them.
 create or replace function rdq._room_in(run rdq.run, held bigint, max_tasks integer, out tasks bigint, out limit_by text)
 language plpgsql
 as $$
@@ -67,7 +70,7 @@ declare
 begin
   -- The first tasks go together, spaced by the pace, so that they can be judged together.
   if not run.is_open and not run.in_order and (run.round_sent = 0 or rdq._is_on_trial(run)) then
-    tasks := greatest(first_left, 0);
+    tasks := greatest(first_left + case when rdq._is_on_trial(run) then held else 0 end, 0);
     limit_by := 'window';
     return;
   end if;
@@ -86,18 +89,19 @@ begin
 end
 $$;
 
--- Opens the window of a trial that the judge has passed, or that has nothing left to try.
-create or replace function rdq._opened_if_proven(run rdq.run) returns rdq.run
+-- Tells whether the window of a trial opens, which the judge has not halted: its tasks have succeeded, or it has
+-- nothing left to try. The counts are those of _run_pressure().
+create or replace function rdq._has_passed_trial(run rdq.run, snoozing bigint, snoozing_in_round bigint) returns boolean
 language plpgsql stable
 as $$
 begin
-  if run.state = 'RUNNING' and rdq._is_on_trial(run) then
-    run.is_open := case
-      when rdq._has_pending(run.run_id) then rdq._undecided(run) = 0 and run.round_succeeded > 0 and run.round_sent >= run.round_first
-      else rdq._undecided(run) = 0 or run.round_sent = 0
-    end;
-  end if;
-  return run;
+  return case
+    when not rdq._is_on_trial(run) then false
+    when rdq._has_pending(run.run_id) then
+      rdq._undecided(run) = snoozing and run.round_succeeded > 0
+        and run.round_sent - snoozing_in_round >= run.round_first
+    else rdq._undecided(run) = 0 or run.round_sent = 0
+  end;
 end
 $$;
 

@@ -102,13 +102,8 @@ begin
     select
       case key when 'lane' then d.lane_id end as lane_id, d.queue, d.fingerprint, d.code_version, d.handler, d.error_type,
       count(*) as size,
-      -- Of the attempt that _bury() has taken the error from.
       case key when 'runner' then (
-        select a.runner
-        from rdq.attempt a
-        where a.task_id = d.task_id and (a.outcome <> 'RELEASED' or d.reason = 'UNROUTABLE') and (a.extra is null or a.finished_at <= d.dead_at)
-        order by a.attempt_no desc
-        limit 1
+        select a.runner from rdq._fatal_attempt(d.task_id, d.reason, d.dead_at) a
       ) end as runner
     from rdq._dead_matching(visible, patterns) d
     where not in_index or key = 'lane' and d.lane_id is not null

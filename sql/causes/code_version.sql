@@ -26,6 +26,8 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
+  -- So many of a task's last attempts show whether it snoozes. If so, _brief_history() reads the others.
+  tail_length constant integer := 8;
   settings rdq.queue;
   latest record;
 begin
@@ -41,7 +43,23 @@ begin
     a.code_version, count(*), count(*) filter (where a.outcome = 'SUCCEEDED'), min(a.finished_at), max(a.finished_at),
     at_least, looked_back_to
   from unnest(latest.task_ids) l (task_id)
-  cross join lateral (select a.* from rdq.attempt a where a.task_id = l.task_id offset 0) a
+  cross join lateral (
+    select a.*, row_number() over back as place, bool_or(rdq._is_snooze(a.outcome, a.error_type)) over back as snoozes
+    from (select a.* from rdq.attempt a where a.task_id = l.task_id order by a.attempt_no desc limit tail_length) a
+    window back as (order by a.attempt_no desc rows unbounded preceding)
+  ) tail
+  cross join lateral (
+    select tail.queue, tail.outcome, tail.code_version, tail.started_at, tail.finished_at
+    union all
+    select a.queue, a.outcome, a.code_version, a.started_at, a.finished_at
+    from rdq.attempt a
+    where tail.place = tail_length and not tail.snoozes and a.task_id = l.task_id and a.attempt_no < tail.attempt_no
+    union all
+    select a.queue, a.outcome, a.code_version, a.started_at, a.finished_at
+    from rdq._brief_history(l.task_id, tail.attempt_no - 1, max_results => tail.attempt_no) a
+    where tail.place = tail_length and tail.snoozes
+    offset 0
+  ) a
   where a.queue = settings.queue and a.finished_at >= since and a.outcome <> 'RELEASED' and a.started_at is not null
     and (handler is null or handler collate "C" = (select t.handler from rdq.task t where t.id = l.task_id))
   group by a.code_version

@@ -449,12 +449,14 @@ cross join lateral (
   cross join lateral (
     select a.* from rdq.attempt a
     where a.task_id = d.task_id and (
-      a.outcome <> 'RELEASED' or a.attempt_no = (select u.attempt_no from rdq._unroutable u where u.task_id = d.task_id)
+      a.outcome <> 'RELEASED' or a.error_type = 'SNOOZED'
+      or a.attempt_no = (select u.attempt_no from rdq._unroutable u where u.task_id = d.task_id)
     )
     order by a.attempt_no desc limit 1
   ) a
   cross join lateral (select rdq._retry_fingerprint(a.task_id) collate "C" as fingerprint offset 0) p
   where d.queue between q.queue and q.queue and d.has_history and a.life = d.life and a.outcome <> 'SUCCEEDED'
+    and (a.outcome = 'RELEASED' and a.error_type = 'SNOOZED') is not true
 ) f
 where (select rdq._queue_patterns('viewer')) is null
   or q.queue like any ((select rdq._queue_patterns('viewer'))::text[]);

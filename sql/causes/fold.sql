@@ -93,20 +93,32 @@ end
 $$;
 
 -- Returns the attempt that gives a task its fingerprint: the last, unless that is an extra one which has left a dead letter as
--- it was.
+-- it was. A snooze counts only if the task has died of it.
 create or replace function rdq._defining_failure(task_id uuid) returns setof rdq.attempt
 language sql stable
 -- Inlined into its callers. Reads attempt_pkey backwards.
 as $$
-  select a.*
-  from rdq.attempt a
-  where a.task_id = _defining_failure.task_id and a.outcome <> 'RELEASED' and (a.extra is null or (
-    select (d.error_type, d.message) is distinct from (coalesce(a.error_type, nullif(a.outcome, 'FAILED')), left(a.message, 200))
-    from rdq.dead d
-    where d.task_id = a.task_id
-  ) is not true)
-  order by a.attempt_no desc
-  limit 1
+  select (defining.attempt).*
+  from (
+    select case
+      when a.outcome = 'RELEASED' and not rdq._is_snoozed_letter(a.task_id)
+        then rdq._last_result(a.task_id, a.attempt_no)
+      else a::rdq.attempt
+    end
+    from (
+      select a.* from rdq.attempt a
+      where a.task_id = _defining_failure.task_id and rdq._is_result_or_snooze(a.outcome, a.error_type)
+        and (a.extra is null or (
+          select (d.error_type, d.message)
+            is distinct from (coalesce(a.error_type, nullif(a.outcome, 'FAILED')), left(a.message, 200))
+          from rdq.dead d
+          where d.task_id = a.task_id
+        ) is not true)
+      order by a.attempt_no desc limit 1
+    ) a
+    offset 0
+  ) defining (attempt)
+  where (defining.attempt).task_id is not null
 $$;
 
 -- Returns the name of the cause whose members have this form.

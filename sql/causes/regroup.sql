@@ -145,6 +145,9 @@ as $$
     -- The text from which it was computed is gone, and the masked one would make a cause of its own.
     when strpos(concat((a.attempt).error_type, (a.attempt).message, (a.attempt).detail ->> 'rdq_cause', rdq._stack(a.attempt)) collate "C", rdq._erasure_mark()) > 0
     then letter.fingerprint
+    -- A withdrawal has replaced the reason by which _fatal_attempt() would find the snooze.
+    when letter.reason = 'CANCELLED' and rdq._died_of_snoozing(letter.error_class, letter.error_type)
+    then letter.fingerprint
     else rdq._cause_of(letter.handler, a.attempt, letter.reason)
   end, case when exists (select from rdq.cause_note n where n.queue = letter.queue) then (
     select n.fingerprint
@@ -152,15 +155,7 @@ as $$
     join rdq.cause_note n on n.queue = letter.queue and n.fingerprint = f.old
   ) end
   from (
-    -- The attempt that _bury() has chosen.
-    select (
-      select a
-      from rdq.attempt a
-      where a.task_id = letter.task_id and (a.outcome <> 'RELEASED' or letter.reason = 'UNROUTABLE')
-        and (a.extra is null or a.finished_at <= letter.dead_at)
-      order by a.attempt_no desc
-      limit 1
-    ) as attempt
+    select (select a::rdq.attempt from rdq._fatal_attempt(letter.task_id, letter.reason, letter.dead_at) a) as attempt
     offset 0
   ) a
 $$;

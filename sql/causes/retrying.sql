@@ -76,7 +76,8 @@ $$;
 comment on function rdq.retry_groups(jsonb, integer) is
 'Groups the retrying tasks by their cause, with the largest group first. A task is retrying if it is `PENDING` and its
 last attempt since the last redrive has failed or vanished; a release counts only once no worker has taken its handler
-for ten minutes. Its `fingerprint` is the one that it gets if it dies of that attempt.
+for ten minutes. Its `fingerprint` is the one that it gets if it dies of that attempt. A task that has snoozed since is
+not retrying.
 
 `filter` is that of `rdq.dlq_list`, but the keys that select only dead letters are refused: `dead_reason`, `redrive_id`
 and `task_ids`. `since` and `until` limit the time of the last failure.
@@ -186,14 +187,22 @@ begin
 end
 $$;
 
--- Returns the last attempt of this life that failed or vanished. A waiting task is retrying if there is one.
+-- Returns the last attempt of this life that failed or vanished, also if the task has snoozed since.
 create or replace function rdq._last_failure(task_id uuid, life integer) returns setof rdq.attempt
 language sql stable
 -- Inlined into its callers. Reads attempt_pkey backwards.
 as $$
   select a.*
   from (
-    select a.* from rdq.attempt a where a.task_id = _last_failure.task_id and a.outcome <> 'RELEASED' order by a.attempt_no desc limit 1
+    select a.* from rdq.attempt a
+    where a.task_id = _last_failure.task_id and rdq._is_result_or_snooze(a.outcome, a.error_type)
+    order by a.attempt_no desc limit 1
+  ) latest
+  cross join lateral (
+    select latest.* where latest.outcome <> 'RELEASED'
+    union all
+    select r.* from rdq._last_result(latest.task_id, latest.attempt_no) r where latest.outcome = 'RELEASED'
+    limit 1
   ) a
   where a.life = _last_failure.life and a.outcome <> 'SUCCEEDED'
 $$;
@@ -290,20 +299,15 @@ begin
     select
       d.task_id, d.queue, d.handler, d.lane_id, d.life, rdq._cause_of(d.handler, a, null) as fingerprint, a.error_class,
       coalesce(a.error_type, nullif(a.outcome, 'FAILED')) as error_type, left(a.message, 200) as message, a.finished_at, d.due_at,
-      d.weight / d.chance as weight, d.is_sample or d.is_thinned as is_sample, a.outcome = 'RELEASED' as is_release
+      d.weight / d.chance as weight, d.is_sample or d.is_thinned as is_sample, a.outcome = 'RELEASED' as is_release,
+      a.attempt_no
     from drawn d
     cross join lateral rdq._causing_attempt(d.task_id, d.life) a
   )
   select
     n.task_id, n.queue, n.handler, (select rdq._clip(t.lane, 1024) from rdq.task t where t.id = n.task_id), n.fingerprint,
     n.error_class, n.error_type, n.message,
-    (
-      select a.finished_at
-      from rdq.attempt a
-      where a.task_id = n.task_id and a.life = n.life and (a.outcome = 'RELEASED') = n.is_release
-      order by a.attempt_no
-      limit 1
-    ),
+    case when n.attempt_no = 1 then n.finished_at else rdq._failing_since(n.task_id, n.life, n.is_release) end,
     n.finished_at, n.due_at, h.held_by, n.weight, n.is_sample
   from named n
   cross join lateral rdq._hold_reason(n.queue, n.lane_id) h (held_by)
@@ -311,6 +315,36 @@ begin
     and (not filter ? 'fingerprints' or n.fingerprint = any (
       (select rdq._selected_fingerprints(filter, array_agg(n.fingerprint), array_agg(n.task_id)) from named n)::text[]
     ));
+end
+$$;
+
+-- Returns when a retrying task first failed in a life or, with is_release, was first released. If it had snoozed before
+-- that, only the attempts since its last snooze count.
+create or replace function rdq._failing_since(task_id uuid, life integer, is_release boolean) returns timestamptz
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+#variable_conflict use_variable
+declare
+  after_no integer := 0;
+  earliest record;
+begin
+  -- Reads attempt_pkey forwards. There is a second round only after a snooze.
+  loop
+    select a.finished_at, rdq._is_snooze(a.outcome, a.error_type) as is_snooze into earliest
+    from rdq.attempt a
+    where a.task_id = task_id and a.attempt_no > after_no and a.life = life
+      and ((a.outcome = 'RELEASED') = is_release or rdq._is_snooze(a.outcome, a.error_type))
+    order by a.attempt_no limit 1;
+    exit when earliest.is_snooze is not true;
+    select a.attempt_no into after_no from rdq.attempt a
+    where a.task_id = task_id and rdq._is_snooze(a.outcome, a.error_type) order by a.attempt_no desc limit 1;
+  end loop;
+  return earliest.finished_at;
 end
 $$;
 

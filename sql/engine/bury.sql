@@ -91,13 +91,9 @@ begin
     where t.id = death.task_id
     limit 1
   ) task
-  -- The last attempt that shows the cause. A release does so only if the task dies of too many releases (UNROUTABLE).
   left join lateral (
-    select a as attempt
-    from rdq.attempt a
-    where a.task_id = death.task_id and (a.outcome <> 'RELEASED' or death.reason = 'UNROUTABLE')
-    order by a.attempt_no desc
-    limit 1
+    select a::rdq.attempt as attempt
+    from rdq._fatal_attempt(death.task_id, coalesce(task.withdrawn_reason, death.reason)) a
   ) latest on true
   where death.fingerprint is null;
   if bare_deaths is not null then

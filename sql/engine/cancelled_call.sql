@@ -39,6 +39,7 @@ begin
   loop
     continue when not rdq._take_cancelled_call(repeated.id, repeated.queue, repeated.handler);
     delete from rdq.attempt a where a.task_id = repeated.id and a.attempt_no = 1 returning a.* into cancelled;
+    delete from rdq.saved_value s where s.task_id = repeated.id;
     delete from rdq.task t where t.id = repeated.id;
     perform rdq._collect_stacks(array[cancelled.stack]);
     perform rdq._audit(

@@ -6,6 +6,7 @@
 --
 --   ticket         the small row whose table is a task's state: rdq.due, rdq.lease or rdq.dead
 --   ending         an attempt that did not succeed: it FAILED, was RELEASED without a result, or its LEASE_EXPIRED
+--   snooze         a release by which a handler waits. It has no backoff, and a limit of its own (snooze.sql).
 --   life           how often the task was redriven. Each life has a new budget of max_attempts.
 --   tally          the counts of a life's attempts. They come from rdq.attempt; a task has no counter.
 --   vanished       how many leases in a row have expired. vanish_limit ends a poison task, which crashes its workers.
@@ -151,6 +152,8 @@ begin
       case
         when forced_reason is not null then forced_reason
         when task.is_withdrawn then 'CANCELLED'
+        when this.is_snooze then
+          rdq._snooze_verdict(rdq._snoozes_in(ending.detail), ending.not_before, ending.give_up_at)
         else rdq._verdict(
           outcome => ending.outcome,
           error_class => this.error_class,
@@ -202,6 +205,7 @@ begin
     cross join lateral (
       select
         case when ending.outcome = 'FAILED' then ending.error_class end as error_class,
+        rdq._is_snooze(ending.outcome, ending.error_type) as is_snooze,
         rdq._spent(
           runs => tally.runs + (ending.outcome <> 'RELEASED' and ending.started_at is not null)::integer,
           releases => tally.releases + (ending.outcome = 'RELEASED')::integer,
@@ -217,7 +221,7 @@ begin
     -- f. When a retry would be due: after the backoff, and not before the time that the worker has asked for.
     cross join lateral (
       select greatest(ending.not_before, moment + case
-        when this.backoff_step is null then interval '0'
+        when this.backoff_step is null or this.is_snooze then interval '0'
         else rdq._jittered(
           rdq._delay(this.backoff_step, policy.backoff_base, policy.backoff_factor, policy.backoff_cap, policy.ladder),
           policy.jitter
@@ -281,7 +285,11 @@ begin
   -- 5. Write the next tickets.
   if retries is not null then
     -- Only a retry that is due at once causes a NOTIFY. The worker learns the times of the others from the result.
-    perform rdq._schedule(retries, ahead => '0'), rdq._note_outcomes('FAILED', retries, errors => retry_types);
+    perform rdq._schedule(retries, ahead => '0');
+    -- Snoozes, which have no class, tell rdq.tick nothing.
+    if ('SNOOZED' = all (retry_types) and num_nonnulls(variadic retry_classes) = 0) is not true then
+      perform rdq._note_outcomes('FAILED', retries, errors => retry_types);
+    end if;
   end if;
   if deaths is not null then
     perform rdq._bury(deaths);

@@ -85,16 +85,37 @@ begin
 end
 $$;
 
--- Returns when a task last started, or no row if it never has. An attempt that its producer made counts as of the submit.
+-- Returns when a task last started its work from the beginning, or no row if it never has. A task that resumes did so
+-- at its first attempt, however that ended. An attempt that its producer made counts as of the submit.
 create or replace function rdq._last_start(task_id uuid, created_at timestamptz) returns setof timestamptz
 language sql stable
 -- Inlined. Reads attempt_pkey backwards.
 as $$
   select coalesce(a.started_at, _last_start.created_at)
   from rdq.attempt a
-  where a.task_id = _last_start.task_id and a.outcome <> 'RELEASED'
+  where a.task_id = _last_start.task_id and case
+    -- Spares the usual task a look at its saved values.
+    when a.attempt_no = 1 and a.outcome <> 'RELEASED' then true
+    when exists (select from rdq._saved_values(_last_start.task_id) s where s.kind in ('checkpoint', 'resumed'))
+      then a.attempt_no = 1
+    else a.outcome <> 'RELEASED' or rdq._is_snooze(a.outcome, a.error_type)
+  end
   order by a.attempt_no desc
   limit 1
+$$;
+
+-- Lets _last_start() know that a task with a key has resumed, although its handler has since cleared the checkpoint.
+create or replace function rdq._note_resumed(id uuid) returns void
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+begin
+  insert into rdq.saved_value (task_id, kind, saved_at)
+  select t.id, 'resumed', rdq._saved_at(t.id, clock_timestamp())
+  from rdq.task t
+  where t.id = _note_resumed.id and t.dedupe_key is not null
+  on conflict on constraint saved_value_pkey do update set saved_at = excluded.saved_at;
+end
 $$;
 
 -- Tells whether a task that dies for this reason takes the place of older letters of its key. It does if its own attempt has

@@ -4,6 +4,9 @@
 -- To put a letter back is no death, so it is neither counted nor announced. Only a failure that recovery would never take makes a
 -- new dead letter.
 --
+-- A snooze does not end the extra attempt: the task keeps its row, and is due again at the time that it has asked for.
+-- recovery/snoozing.sql says how recovery goes on meanwhile.
+--
 -- Nothing here waits for a tick or locks one of its rows.
 
 -- Returns the row of a task that is out for an extra attempt.
@@ -37,6 +40,15 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
+  -- Many letters may be out while they snooze, so a call for one task reads redriven_pkey.
+  if cardinality(task_ids) = 1 then
+    return query
+    select (o.letter).*
+    from rdq.redriven o
+    where o.task_id = any (task_ids)
+      and (o.recovery_id is not null and o.outcome is null and (o.letter).task_id is not null) is true;
+    return;
+  end if;
   -- Reads redriven_extra.
   return query
   select (o.letter).*
@@ -55,7 +67,12 @@ as $$
 declare
   in_a_row integer;
 begin
-  if rdq._forbids_repeat(attempt.error_class, settings.ambiguous_attempts) then
+  if rdq._is_snooze(attempt.outcome, attempt.error_type) then
+    -- _return() cancels a withdrawn letter, without a second death.
+    return case when not rdq._is_withdrawn(attempt.task_id, attempt.life) then
+      rdq._snooze_verdict(rdq._snoozes_in(attempt.detail), attempt.asked_until, attempt.life_deadline)
+    end;
+  elsif rdq._forbids_repeat(attempt.error_class, settings.ambiguous_attempts) then
     return 'AMBIGUOUS';
   elsif attempt.error_class = 'PERMANENT' and not rdq._may_be_refusal(attempt, settings) then
     return 'PERMANENT';
@@ -82,15 +99,25 @@ declare
   deaths rdq.dead[];
   failed rdq.redriven[];
   released rdq.redriven[];
+  snoozed rdq._ticket[];
 begin
   select
     array_agg(rdq._new_death(s.task_id, a.queue, s.life, v.verdict)) filter (where v.verdict is not null),
     array_agg(s::rdq.redriven) filter (where v.verdict is null and a.outcome <> 'RELEASED'),
-    array_agg(s::rdq.redriven) filter (where a.outcome = 'RELEASED')
-  into deaths, failed, released
+    array_agg(s::rdq.redriven)
+      filter (where v.verdict is null and a.outcome = 'RELEASED' and (next.ticket).task_id is null),
+    array_agg(next.ticket) filter (where (next.ticket).task_id is not null)
+  into deaths, failed, released, snoozed
   from unnest(sent) s
   cross join lateral (select a.* from rdq.attempt a where a.task_id = s.task_id order by a.attempt_no desc limit 1) a
-  cross join lateral (select rdq._verdict_of_extra(a, s.letter, q) from rdq.queue q where q.queue = a.queue limit 1) v (verdict);
+  cross join lateral (select rdq._verdict_of_extra(a, s.letter, q) from rdq.queue q where q.queue = a.queue limit 1) v (verdict)
+  cross join lateral (
+    select case when v.verdict is null and rdq._is_snooze(a.outcome, a.error_type) then rdq._resumed_extra(a) end
+    offset 0
+  ) next (ticket);
+  if snoozed is not null then
+    perform rdq._schedule(snoozed, ahead => '0');
+  end if;
   if deaths is not null then
     perform rdq._bury(deaths);
     deaths := rdq._as_buried(deaths);
@@ -105,6 +132,35 @@ begin
   from unnest(sent) s
   left join unnest(deaths) x on x.task_id = s.task_id
   left join lateral (select d.due_at from rdq.due d where d.task_id = s.task_id limit 1) d on true;
+end
+$$;
+
+-- Returns the ticket with which an extra attempt goes on after a snooze. Returns null if, while it ran, the task was
+-- withdrawn, recovery has dropped it, or a person has stopped the recovery of its cause.
+create or replace function rdq._resumed_extra(snooze rdq.attempt) returns rdq._ticket
+language plpgsql stable
+-- Runs with the settings of _conclude(). Reads only primary keys.
+as $$
+declare
+  followed_cause constant text collate "C" := (
+    select i.fingerprint from rdq.incident_record i
+    where i.incident_id = (select m.incident_id from rdq.recovery_task m where m.task_id = snooze.task_id)
+  );
+begin
+  if followed_cause is null or rdq._is_withdrawn(snooze.task_id, snooze.life) or exists (
+    select from rdq.recovery_cause c
+    where c.queue = snooze.queue and c.fingerprint = followed_cause and c.stopped_at is not null
+  ) then
+    return null;
+  end if;
+  return (
+    select rdq._new_ticket(
+      t.id, t.queue, due_at => snooze.asked_until, life => snooze.life, give_up_at => snooze.life_deadline,
+      lane_id => rdq._lane_id(t.queue, t.lane), seq => t.seq
+    )
+    from rdq.task t
+    where t.id = snooze.task_id
+  );
 end
 $$;
 
@@ -160,7 +216,7 @@ end
 $$;
 
 -- Returns the deadline of a task that has no live ticket, from its last attempt. Without one in this life, it is that of the
--- submit.
+-- submit, so for a parked task ask _kept_deadline() first.
 create or replace function rdq._deadline(life integer, submitted timestamptz, last rdq.attempt) returns timestamptz
 language sql immutable
 -- Only the ticket has the deadline that a redrive has given, so the attempts of later lives repeat it. In the first life, they

@@ -139,7 +139,7 @@ return (
 --   next_no, first_no  the numbers of the next attempt, and of the first one of this life
 --   runs               attempts that a worker has started and not released
 --   rungs              the same plus a failure that came with the submit: how many steps the backoff has grown
---   releases           attempts that a worker has given back without a result
+--   releases           attempts that a worker has given back without a result, except snoozes
 --   ambiguous          runs that failed, and may have had their effect
 --   vanished           how many of the last attempts in a row ended with an expired lease
 create or replace function rdq._tally(task_id uuid, life integer, has_history boolean)
@@ -183,12 +183,23 @@ as $$
       min(a.attempt_no) filter (where a.life = _tally.life) as first_no,
       count(*) filter (where a.counts and a.outcome <> 'RELEASED' and a.started_at is not null) as runs,
       count(*) filter (where a.counts and a.outcome <> 'RELEASED') as rungs,
-      count(*) filter (where a.counts and a.outcome = 'RELEASED') as releases,
+      count(*) filter (where a.counts and a.outcome = 'RELEASED' and not rdq._is_snooze(a.outcome, a.error_type))
+        as releases,
       count(*) filter (where a.counts and a.error_class = 'AMBIGUOUS' and a.started_at is not null) as ambiguous,
       max(a.attempt_no) filter (where not a.counts or a.outcome <> 'LEASE_EXPIRED') as last_reported_no
     from (select a.*, a.life = _tally.life and a.extra is null as counts from rdq.attempt a) a
     where has_history and a.task_id = _tally.task_id and a.attempt_no > coalesce(s.attempt_no, 0)
   ) n
+$$;
+
+-- Returns the last attempt of a task, if that is a snooze of this life.
+create or replace function rdq._final_snooze(task_id uuid, life integer) returns setof rdq.attempt
+language sql stable
+-- Inlined. Reads one entry of attempt_pkey.
+as $$
+  select a.*
+  from (select a.* from rdq.attempt a where a.task_id = _final_snooze.task_id order by a.attempt_no desc limit 1) a
+  where a.life = _final_snooze.life and rdq._is_snooze(a.outcome, a.error_type)
 $$;
 
 -- Returns the counts of _tally() that a claim needs, for all its tickets and in their order.
@@ -261,5 +272,37 @@ begin
     and (handler is null or handler collate "C" = (select t.handler from rdq.task t where t.id = a.task_id))
   limit 1;
   is_unknown := is_unknown is true;
+end
+$$;
+
+-- Returns the saved values of a task. One that is older than the task is left from an earlier task with the same id,
+-- which somebody has deleted by hand.
+create or replace function rdq._saved_values(task_id uuid) returns setof rdq.saved_value
+language sql stable
+-- Inlined. Reads saved_value_pkey, and task_pkey only for a task that has a value.
+as $$
+  select s.*
+  from rdq.saved_value s
+  where s.task_id = _saved_values.task_id and (select s.saved_at >= t.created_at from rdq.task t where t.id = s.task_id)
+$$;
+
+-- Returns the saved_at to store for a value, so that _saved_values() finds it even if the clock has been set back.
+create or replace function rdq._saved_at(task_id uuid, moment timestamptz) returns timestamptz
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  return greatest(moment, (select t.created_at from rdq.task t where t.id = task_id));
+end
+$$;
+
+-- Tells whether a task has a checkpoint.
+create or replace function rdq._has_checkpoint(task_id uuid) returns boolean
+language plpgsql stable
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  return exists (select from rdq._saved_values(_has_checkpoint.task_id) s where s.kind = 'checkpoint');
 end
 $$;

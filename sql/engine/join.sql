@@ -3,7 +3,8 @@
 -- So the holder must not start before the joiner has committed, or it would miss what the joiner has written. The joiner
 -- locks the holder's ticket "for key share". Claims skip a locked ticket, and any number of joiners share the lock.
 --
--- A holder that cannot be locked at once may be reading its data already. The queue's dedupe_while says what happens then:
+-- A holder that cannot be locked at once may be reading its data already, and one with a checkpoint has read some of it
+-- for good. Both count as running. The queue's dedupe_while says what happens then:
 --
 --   live      the submit joins it all the same. Producers that find nothing to join compete for one row, and so get one task.
 --   waiting   the submit stores another task, under a row of its own. So it waits for nobody.
@@ -168,7 +169,8 @@ end
 $$;
 
 -- Keeps a waiting task from starting until this transaction has ended, by a lock on its ticket or on the task. Returns false if
--- it cannot do so at once.
+-- it cannot do so at once, or the task has a checkpoint. One statement reads both the ticket and the checkpoint,
+-- because a whole attempt may pass between two.
 create or replace function rdq._hold_back(holder uuid, by_ticket boolean, in_savepoint boolean) returns boolean
 language plpgsql
 -- Runs with the settings of _join().
@@ -177,12 +179,12 @@ begin
   if in_savepoint then
     return rdq._hold_back_in_savepoint(holder, by_ticket);
   elsif by_ticket then
-    perform from rdq.due d where d.task_id = holder for key share skip locked;
+    perform from rdq.due d where d.task_id = holder and not rdq._has_checkpoint(holder) for key share skip locked;
     return found;
   end if;
   -- While one holder runs, claims keep replacing the tickets of the others. If submits passed over those, they would pile up.
-  perform from rdq.task t where t.id = holder for share skip locked;
-  return found and exists (select from rdq.due d where d.task_id = holder)
+  perform from rdq.task t where t.id = holder and not rdq._has_checkpoint(holder) for share skip locked;
+  return found and exists (select from rdq.due d where d.task_id = holder and not rdq._has_checkpoint(holder))
     and exists (select from rdq.dedupe k where k.task_id = holder and k.xmax = '0' and length(k.key_hash) = 64);
 end
 $$;

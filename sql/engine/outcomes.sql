@@ -1,5 +1,5 @@
 -- Outcomes: the engine leaves a note of what has ended, and a tick reads it once (incidents/observations.sql). Notes are only added, so
--- nobody waits for anybody. A first attempt that succeeds leaves none.
+-- nobody waits for anybody. A first attempt that succeeds leaves none, and nor does a snooze.
 --
 --   kind            its tasks                                       errors         ticket_at
 --   FAILED          have failed, and wait for a retry               hashed types   the last due time

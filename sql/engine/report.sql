@@ -308,14 +308,7 @@ begin
     end if;
   else
     perform rdq._check_claims(task_ids, claim_tokens);
-    -- If a claim is reported twice in one call, the second report is stale.
-    held_ids := array(
-      select case when row_number() over same_claim = 1 then lease.task_id end
-      from unnest(task_ids, claim_tokens) with ordinality as given (task_id, claim_token)
-      left join unnest(leases) lease on lease.task_id = given.task_id and lease.claim_token = given.claim_token
-      window same_claim as (partition by given.task_id, given.claim_token order by given.ordinality)
-      order by given.ordinality
-    );
+    held_ids := rdq._held_ids(task_ids, claim_tokens, leases);
   end if;
 
   -- 3. Group the leases by what was reported. A group without members is null.
@@ -386,6 +379,22 @@ begin
       -- _conclude() has no row for a task that somebody has deleted by hand, so that report is stale too.
       select given.held_id is null or (given.failure_no is not null and concluded.status is null) as is_stale
     ) report
+    order by given.ordinality
+  );
+end
+$$;
+
+-- Returns task_ids with a null in place of each stale claim: one that has none of the leases, or is given a second time.
+create or replace function rdq._held_ids(task_ids uuid[], claim_tokens uuid[], leases rdq.lease[]) returns uuid[]
+language plpgsql stable
+-- Runs with the settings of _apply_reports() and snooze_many().
+as $$
+begin
+  return array(
+    select case when row_number() over same_claim = 1 then lease.task_id end
+    from unnest(task_ids, claim_tokens) with ordinality as given (task_id, claim_token)
+    left join unnest(leases) lease on lease.task_id = given.task_id and lease.claim_token = given.claim_token
+    window same_claim as (partition by given.task_id, given.claim_token order by given.ordinality)
     order by given.ordinality
   );
 end

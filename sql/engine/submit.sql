@@ -48,6 +48,7 @@ declare
   task_lane text;
   task_seq bigint;
   submission rdq._submission;
+  snooze jsonb;
   admitted record;
 begin
   -- Half of the time of this call goes to starting plans and expressions, which PostgreSQL does anew in each
@@ -88,6 +89,13 @@ begin
       perform rdq._check_headers(headers);
     end if;
   else
+    -- A call that has snoozed in a guard has not failed, so only unless_running counts of its error. If it would wait
+    -- beyond its deadline, it dies there. A refusal would leave the guard's caller with work that it cannot store.
+    if error ->> 'class' = 'SNOOZED' then
+      snooze := error;
+      error := null;
+      run_at := least(coalesce(run_at, moment), deadline);
+    end if;
     submission := rdq._new_submission(
       id => coalesce(task_id, rdq.uuid_v7()), queue => queue, handler => handler, handler_version => handler_version,
       payload => payload, content_type => coalesce(content_type, 'application/octet-stream'), headers => headers,
@@ -99,7 +107,7 @@ begin
     perform rdq._check_task(submission, run_at, error, max_bytes);
 
     -- 3. A task that may exist already, or that comes with a failure, leaves the fast path here.
-    if rdq._guard_repeats_running_task(submission, error) then
+    if rdq._guard_repeats_running_task(submission, coalesce(error, snooze)) then
       task_id := null;
       outcome := 'running';
       return;
@@ -213,7 +221,8 @@ A task may run more than once, so its handler must be idempotent.
   `recover`, the letter is then `EXHAUSTED` if that error is `TRANSIENT`, or `AMBIGUOUS` and `retried`, and recovery may
   send it until `expires`. The class `CANCELLED` keeps a call that its caller has cut off, as a `CANCELLED` dead letter
   with the error type `rdq.CallCancelled`. It joins no task and blocks no lane, and a later submit with its id and
-  handler replaces it. A batch does not take this class.
+  handler replaces it. The class `SNOOZED` is for a call that only has to wait until `run_at`. No failure is stored, and
+  if the deadline comes first, the task dies then. A batch takes neither class.
 - `task_id`: an id of your own. If a task of the queue has it already, the call returns the id and changes
   nothing, so you can safely repeat a submit. If that task was submitted with another handler or payload, the call
   is refused (RD011). Payloads are compared byte by byte; the other arguments are not compared. The id is not stored if

@@ -76,7 +76,9 @@ select
     select rdq._spent(
       -- A failure that came with the submit has no started_at, and does not count.
       runs => count(*) filter (where attempt.outcome <> 'RELEASED' and attempt.started_at is not null),
-      releases => count(*) filter (where attempt.outcome = 'RELEASED'),
+      releases => count(*) filter (
+        where attempt.outcome = 'RELEASED' and attempt.error_type is distinct from 'SNOOZED'
+      ),
       max_releases => settings.max_releases
     ) + (lease.task_id is not null)::integer
     from rdq.attempt
@@ -127,7 +129,9 @@ left join lateral (
 left join lateral (
   select attempt.*
   from rdq.attempt
-  where attempt.task_id = task.id and attempt.outcome = 'FAILED'
+  where attempt.task_id = task.id
+    -- A task that has died of snoozing shows that, as its dead letter does.
+    and (attempt.outcome = 'FAILED' or attempt.error_type = 'SNOOZED' and dead.error_type = 'SNOOZED')
   order by attempt.attempt_no desc
   limit 1
 ) last_failure on true

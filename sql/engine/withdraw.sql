@@ -227,6 +227,8 @@ declare
 begin
   for task in
     select t.*, not t.is_counted or t.life > 0 or exists (select from rdq.attempt a where a.task_id = t.task_id)
+      -- A saved value shows that work was done, even if no attempt does.
+      or exists (select from rdq._saved_values(t.task_id))
       -- A run counts on the outcome of what it has sent.
       or exists (select from rdq.redriven r where r.task_id = t.task_id) as is_kept
     from (

@@ -315,7 +315,12 @@ begin
       returning x.*
     )
     select array_agg(rdq._new_ticket(
-      x.task_id, x.queue, clock_timestamp(), x.life, rdq._deadline(x.life, t.give_up_at, a.last), x.lane_id, x.seq
+      x.task_id, x.queue, life => x.life, lane_id => x.lane_id, seq => x.seq,
+      -- A snooze or a Retry-After still holds.
+      due_at => greatest(clock_timestamp(), case when (a.last).life = x.life then (a.last).asked_until end),
+      give_up_at => coalesce(
+        (select k.give_up_at from rdq._kept_deadline(x.task_id, x.life) k), rdq._deadline(x.life, t.give_up_at, a.last)
+      )
     ))
     into parked
     from taken x

@@ -76,7 +76,7 @@ when and why, and not the terms.
 The erasure is complete only if `kept` is empty. That lists up to 100 objects with `id`, `queue`, `found_in` and one of these as `kind`:
 
 - `unread`: there are `queues` of which you are no admin; or `tasks` tasks of a queue, such as `id`, have a `payload` that is no text
-- `task`: it carries a term, but you did not give its id
+- `task`: it carries a term, or has one in its `checkpoint` or `result`, but you did not give its id
 - `doubtful`: a task that has a term in another case, or as part of more: `order-4711`, `52.4711`, `Mary Ann Lee`
 - `redrive`, `lane`, `queue`, `endpoint` or `audit`: it has a term in that way, or masking would change what it does
 
@@ -155,6 +155,8 @@ begin
     );
     perform rdq._erase_entries(entries, traced, pattern, patterns);
   end if;
+  -- An event about an erased task may have been listed for its checkpoint, and is gone now.
+  kept := to_jsonb(array(select k from jsonb_array_elements(kept) k where k ->> 'id' <> all (told::text[])));
   kept := rdq._kept(kept, quoting, sieves, word, patterns);
 end
 $$;

@@ -1,6 +1,7 @@
 -- Kept: what an erasure has not read, and what still has a term or may have it. An erasure is complete only if this list is empty.
 
--- Lists the queues and payloads that cannot be read, and the other tasks that were submitted with a term.
+-- Lists the queues and payloads that cannot be read, and the other tasks that were submitted with a term or
+-- have saved one.
 create or replace function rdq._kept_tasks(sieves bytea[], word text, whole text, but_for uuid[], patterns text[]) returns jsonb
 language plpgsql stable
 -- Runs with the settings of _erase().
@@ -8,23 +9,26 @@ as $$
 begin
   return to_jsonb(array(
     with task as not materialized (
-      select t.* from rdq.task t
-      where word is not null and rdq._permitted(t.queue, patterns) and (t.headers ? 'rdq.event') is not true
-        and t.id not in (select unnest(but_for))
+      select t.*, (t.headers ? 'rdq.event') is true as is_event from rdq.task t
+      where word is not null and rdq._permitted(t.queue, patterns) and t.id not in (select unnest(but_for))
     )
     select jsonb_build_object('kind', 'unread', 'id', '*', 'queue', null, 'found_in', 'queues')
     where word is not null and exists (select from rdq.queue q where not rdq._permitted(q.queue, patterns))
     union all
     select jsonb_build_object('kind', 'unread', 'id', max(t.id::text), 'queue', t.queue, 'found_in', 'payload', 'tasks', count(*))
     -- A binary format can be valid UTF-8 by chance.
-    from task t where (left(rdq._as_text(t.payload), 200) collate "C" ~ E'[\\x01-\\x08\\x0e-\\x1a]') is not false group by t.queue
+    from task t
+    where not t.is_event and (left(rdq._as_text(t.payload), 200) collate "C" ~ E'[\\x01-\\x08\\x0e-\\x1a]') is not false
+    group by t.queue
     union all (
       select jsonb_build_object('kind', p.kind, 'id', t.id, 'queue', t.queue, 'found_in', p.part)
       from task t
       cross join lateral (
         select case when p.content collate "C" ~ whole then 'task' else 'doubtful' end as kind, p.part
         from rdq._parts_with(t.id, t.dedupe_key, t.lane, t.headers, t.payload, false, '[]', sieves, word) p
-        order by 1 desc limit 1
+        -- An event is masked, but not what its handler has saved.
+        where not t.is_event or rdq._is_saved_part(p.part)
+        order by 1 desc, rdq._is_saved_part(p.part) limit 1
       ) p
       order by p.kind desc, t.id limit 100
     )

@@ -234,8 +234,12 @@ begin
   from (
     select a.code_version, a.started_at, a.outcome
     from (select distinct l.id from unnest(latest) l (id)) l
-    cross join lateral (select a.* from rdq.attempt a where a.task_id = l.id and a.outcome <> 'RELEASED' order by a.attempt_no desc limit 1) a
-    where a.started_at is not null and known.handler = (select t.handler from rdq.task t where t.id = l.id)
+    cross join lateral (
+      select a.* from rdq.attempt a
+      where a.task_id = l.id and rdq._is_result_or_snooze(a.outcome, a.error_type) order by a.attempt_no desc limit 1
+    ) a
+    where a.started_at is not null and a.outcome <> 'RELEASED'
+      and known.handler = (select t.handler from rdq.task t where t.id = l.id)
     union all (
       -- Old code may have failed after the new had started. Once it is gone, the new version counts from now.
       select r.code_version, case when known.old_runners = 0 then clock_timestamp() else r.started_at end, null

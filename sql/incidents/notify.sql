@@ -131,7 +131,10 @@ language plpgsql stable
 -- Runs with the settings of its callers.
 as $$
 begin
-  return (select count(*) from unnest(incident.retrying) r (id) where (select true from rdq.due d where d.task_id = r.id));
+  return (
+    select count(*) from unnest(incident.retrying) r (id)
+    where (select not exists (select from rdq._final_snooze(d.task_id, d.life)) from rdq.due d where d.task_id = r.id)
+  );
 end
 $$;
 
@@ -280,8 +283,8 @@ begin
 end
 $$;
 
--- Returns a line that asks for a person, or null: for a denial or a certificate. With judges_error, also for any
--- error that is no outage, since "rdq keeps trying" would read as if that healed by itself.
+-- Returns a line that asks for a person, or null: for a denial, a certificate or a death by snoozing. With
+-- judges_error, also for any error that is no outage, since "rdq keeps trying" would read as if that healed by itself.
 create or replace function rdq._hint_for_chat(incident rdq.incident_record, judges_error boolean) returns text
 language plpgsql stable
 -- Runs with the settings of its callers. Reads attempt_pkey backwards.
@@ -289,6 +292,7 @@ as $$
 begin
   return (
     select case
+      when rdq._is_snooze(a.outcome, a.error_type) then E'\nWhat its handler waited for did not come in time.'
       when rdq._is_denial(a) then E'\nCredentials or billing may need a person.'
       when rdq._has_bad_certificate(a) then E'\nA certificate may need a person.'
       when judges_error and (a.error_class = 'PERMANENT' or not incident.blames_destination)

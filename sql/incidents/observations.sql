@@ -109,11 +109,22 @@ begin
         select t.queue, t.handler, t.lane, t.headers ? 'rdq.event' as is_event from rdq.task t where t.id = d.task_id limit 1
       ) t
       left join lateral (
-        select a as last from rdq.attempt a
-        where a.task_id = d.task_id and a.finished_at <= d.at and (a.outcome <> 'RELEASED' or d.kind in ('FAILED', 'UNROUTABLE')
-          or d.kind = 'SEEN'
-            and a.attempt_no = (select u.attempt_no from rdq._unroutable u where u.task_id = d.task_id))
-        order by a.attempt_no desc limit 1
+        -- As in _fatal_attempt(). Only the note of a death has its reason, so for another the dead letter is asked.
+        select case
+          when not rdq._is_snooze(a.outcome, a.error_type) or d.kind = 'FAILED'
+            or rdq._is_fatal_snooze(a.detail, d.kind) or rdq._is_snoozed_letter(a.task_id) then a::rdq.attempt
+          when d.error is not null or a.extra is not null then rdq._last_result(a.task_id, a.attempt_no)
+        end as last
+        from (
+          select a.* from rdq.attempt a
+          where a.task_id = d.task_id and a.finished_at <= d.at and (
+            rdq._is_result_or_snooze(a.outcome, a.error_type) or d.kind in ('FAILED', 'UNROUTABLE')
+            or d.kind = 'SEEN'
+              and a.attempt_no = (select u.attempt_no from rdq._unroutable u where u.task_id = d.task_id)
+          )
+          order by a.attempt_no desc limit 1
+        ) a
+        offset 0
       ) z on true
       where (d.is_needed or d.place <= sample) and t.queue = settings.queue
       order by d.task_id, (z.last).attempt_no, d.died_at, d.kind
@@ -123,16 +134,32 @@ begin
       select k.*, a.attempt
       from task k
       cross join lateral (
-        select a as attempt from rdq.attempt a
-        where a.task_id = k.task_id and a.outcome in ('FAILED', 'LEASE_EXPIRED') and a.attempt_no = any (array(
-          select generate_series(greatest((k.last).attempt_no - 9, 2), (k.last).attempt_no)
-          union all select 1
-          union all select max(o.attempt_no) from rdq.attempt o
-          where (k.last).attempt_no > 10 and o.task_id = k.task_id and o.attempt_no < (k.last).attempt_no and o.extra is null
-        ))
+        select unnest(case
+          when bool_or(a.outcome = 'RELEASED') then rdq._failures_among_snoozes(k.last, array_agg(a::rdq.attempt))
+          else array_agg(a::rdq.attempt)
+        end) as attempt
+        from (
+          select a.* from rdq.attempt a where (k.last).attempt_no > 10 and a.task_id = k.task_id and a.attempt_no = 1
+          union all
+          select own.*
+          from (
+            select a.* from rdq.attempt a
+            where (k.last).attempt_no > 10 and a.task_id = k.task_id and a.attempt_no < (k.last).attempt_no
+              -- Without statistics, the planner takes "is null" for rare, and would read the whole history.
+              and num_nonnulls(a.extra) <> 1
+            order by a.attempt_no desc limit 1
+          ) own
+          where own.attempt_no between 2 and (k.last).attempt_no - 10
+          union all
+          select a.* from rdq.attempt a
+          where a.task_id = k.task_id and a.attempt_no between (k.last).attempt_no - 9 and (k.last).attempt_no
+          offset 0
+        ) a
+        where a.outcome in ('FAILED', 'LEASE_EXPIRED') or rdq._is_snooze(a.outcome, a.error_type)
         offset 0
       ) a
-      where (k.last).outcome <> 'RELEASED' and (k.fingerprint is null or (a.attempt).attempt_no < (k.last).attempt_no)
+      where ((k.last).outcome <> 'RELEASED' or (k.last).error_type = 'SNOOZED' and k.fingerprint is not null)
+        and (k.fingerprint is null or (a.attempt).attempt_no < (k.last).attempt_no)
     ),
     printed (place, attempt, fingerprint) as (
       select unnest(f.places), unnest(f.attempts), unnest(rdq._causes_of(f.handlers, f.attempts)) collate "C"
@@ -160,6 +187,10 @@ begin
   loop
     latest := seen.last;
     failure := seen.failure;
+    -- An earlier life that ends with a snooze may have been cancelled. Only a death by snoozing has left an incident.
+    if failure.outcome = 'RELEASED' and not seen.is_last then
+      continue when not exists (select from rdq.incident_record i where i.incident_id = seen.incident_id);
+    end if;
 
     observation.incident_id := seen.incident_id;
     observation.destination := seen.destination;
@@ -197,6 +228,33 @@ begin
     observations := array_append(observations, observation);
   end loop;
   return observations;
+end
+$$;
+
+-- Returns the attempts that show the causes of a task which has snoozed: the failures among some sampled attempts,
+-- those that snoozes have kept out of that sample, and each snooze with which an earlier life has ended.
+create or replace function rdq._failures_among_snoozes(latest rdq.attempt, sampled rdq.attempt[]) returns rdq.attempt[]
+language plpgsql stable
+-- Runs with the settings of _observations().
+as $$
+declare
+  -- As many as _observations() reads of any other task.
+  most_results constant integer := 10;
+begin
+  return array(
+    select distinct on ((h.attempt).attempt_no) h.attempt
+    from (
+      select a::rdq.attempt, a.life < lead(a.life) over (order by a.attempt_no)
+      from rdq._brief_history(latest.task_id, latest.attempt_no, most_results) a
+      union all select unnest(sampled), false
+    ) h (attempt, ends_life)
+    where case (h.attempt).outcome
+      when 'SUCCEEDED' then false
+      when 'RELEASED' then h.ends_life
+      -- A death by snoozing does not show that an earlier error goes on.
+      else latest.outcome <> 'RELEASED'
+    end
+  );
 end
 $$;
 

@@ -120,7 +120,7 @@ begin
   where a.task_id = cause_kind.task_id and a.outcome in ('FAILED', 'LEASE_EXPIRED') and (a.extra is null or a.finished_at <= died_at)
   order by a.attempt_no desc limit 1;
   if not found or its_queue is null or not rdq._permitted(its_queue, patterns)
-    or exists (select from rdq._unroutable u where u.task_id = cause_kind.task_id)
+    or exists (select from rdq._unroutable u where u.task_id = cause_kind.task_id) or rdq._is_snoozed_letter(task_id)
   then
     return null;
   end if;
@@ -140,8 +140,8 @@ comment on function rdq.cause_kind(uuid) is
 - `REFUSAL`: an answer such as 401 or 404, which may be the fault of the destination, of your address or key, or of the task
 - `OTHER`: anything else, such as a bug or a bad payload
 
-It is null for a task that has never failed, whose handler no worker takes, that does not exist, or that you may not
-see. Errors: RD007.';
+It is null for a task that has never failed, whose handler no worker takes, that has died of snoozing, that does not
+exist, or that you may not see. Errors: RD007.';
 
 -- Decides how a cause stands in a lane. cause_standing() lists the codes.
 create or replace function rdq._decide_finding(known rdq._evidence, moment timestamptz) returns text

@@ -44,10 +44,15 @@ begin
   with incident as materialized (
     select i.*, rdq._still_retrying(i) as waiting, l.most,
       (select count(*) from rdq._incident_letters(i, l.most) d where d.blocks or not rdq._is_superseded(d.task_id))
-        -- A letter has no row in rdq.dead while it is the probe.
+        -- A letter has no row in rdq.dead while it is the probe, or snoozes in its extra attempt.
         + (
-          select count(*) from rdq.redriven o
-          where i.state = 'PROBING' and o.redrive_id = i.incident_id and o.outcome is null and (o.letter).task_id is not null
+          select count(*)
+          from (
+            select from rdq.redriven o
+            where i.state in ('PROBING', 'RESTING') and o.recovery_id = i.incident_id and o.outcome is null
+              and (o.letter).task_id is not null
+            limit l.most
+          ) o
         ) as dead,
       (select count(*) from (select from rdq.recovery_task m where m.incident_id = i.incident_id and m.due_at is not null limit l.most) m)
         as followed,

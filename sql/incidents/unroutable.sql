@@ -75,7 +75,7 @@ create or replace function rdq._worker_name(runner text) returns text
 language sql immutable
 return case when runner like 'rdq.work-%' then 'rdq.work' else runner end;
 
--- Returns the workers that have run some tasks since a time, and not released them.
+-- Returns the workers that have run some tasks since a time, and not declined them. A snooze shows the handler too.
 create or replace function rdq._takers(task_ids uuid[], since timestamptz)
 returns table (handler text, runner text, at timestamptz)
 language sql stable
@@ -86,7 +86,8 @@ as $$
   cross join lateral (
     (
       select a.runner, a.started_at from rdq.attempt a
-      where a.task_id = g.id and a.outcome in ('SUCCEEDED', 'FAILED') order by a.attempt_no desc limit 1
+      where a.task_id = g.id and (a.outcome in ('SUCCEEDED', 'FAILED') or rdq._is_snooze(a.outcome, a.error_type))
+      order by a.attempt_no desc limit 1
     )
     union all (
       -- A worker that declines a task holds it too, but only for a moment.
@@ -117,6 +118,7 @@ as $$
   cross join lateral (
     select min(a.finished_at) as first_at, array_agg(distinct rdq._worker_name(a.runner)) as runners from rdq.attempt a
     where a.task_id = g.id and a.outcome = 'RELEASED' and a.finished_at >= incident.began_at
+      and not rdq._is_snooze(a.outcome, a.error_type)
   ) r
   where (select (t.queue, t.handler) = (incident.queue, incident.handler) from rdq.task t where t.id = g.id)
 $$;

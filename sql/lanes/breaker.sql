@@ -149,7 +149,8 @@ end
 $$;
 
 -- Returns due tickets for a lane that is probing or ramping up: first those that have failed least, and of these the oldest. A
--- retry that one more failure would kill comes last.
+-- retry that one more failure would kill comes last. Snoozes rank like failures, or tasks that poll could take every
+-- probe and never give an answer.
 create or replace function rdq._probes(lane_id uuid, laned_from timestamptz, moment timestamptz, most integer) returns tid[]
 language plpgsql stable
 -- Runs with the settings of claim().
@@ -176,7 +177,10 @@ begin
       from rdq.task t
       join rdq.queue q on q.queue = t.queue
       where t.id = c.task_id
-    ), h.rungs, c.due_at
+    ), h.rungs + coalesce((
+      select rdq._snoozes_in(a.detail) from rdq._final_snooze(c.task_id, c.life) a
+      where h.next_no - h.first_no > h.rungs
+    ), 0), c.due_at
   );
 end
 $$;

@@ -62,7 +62,7 @@ the last row as `after`. Each dead letter is returned once, even if new ones arr
 - `error_type` is a glob
 - `code_version`: the whole code version that the letter shows, which is that of its error. For a task that waits or
   runs, it is that of the last failure since its submit or redrive. An expired lease is a failure. A cancel is none, nor
-  is a release, unless the task dies of it (`UNROUTABLE`). A letter that recovery tries and puts back keeps its version.
+  is a release or a snooze, unless the task dies of it. A letter that recovery tries and puts back keeps its version.
 - `lane`: the whole name of a lane. Without `queue`, it matches the lanes of that name in all queues.
 - `message`: a part of the last error''s message, within the first 200 characters, which are all that a dead letter keeps.
   It is literal text, in which upper and lower case differ.

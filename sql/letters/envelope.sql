@@ -78,7 +78,7 @@ comment on function rdq.envelope(uuid, boolean) is
 'Returns the whole task as one JSON object, in version 1 of the envelope: what was submitted (with the payload in base64),
 its status, every attempt, and its dead letter, if it has one. `payload` is left out unless you are an inspector of the
 queue. If some of it is hidden from you, there is also `"redacted": true`, and `withheld` names other keys that you may not
-see. `brief` leaves out the payload and the attempts, which can be large.
+see. `brief` leaves out the payload and the attempts, which can be large, and the `checkpoint` and `result`.
 
 An envelope holds at most 256 MiB, in which a stack counts for every attempt that has it. Read a larger task with `brief`,
 `rdq.payload` and `rdq.history`. Errors: RD003, 54000 (the task is too large).';
@@ -157,6 +157,7 @@ declare
   fields jsonb := '{}';
   withheld text[];
   origin constant rdq.origin := (select o from rdq.origin o where o.task_id = task.id);
+  saved constant jsonb := rdq._saved_fields(task.id);
 begin
   if life > 0 then
     -- The hash would confirm a guess at a hidden value, and so would the mere fact that an edit has changed something.
@@ -177,6 +178,32 @@ begin
   elsif origin.task_id is not null then
     withheld := withheld || 'origin'::text;
   end if;
+  if saved is not null then
+    if rdq._may_read_saved_values(task.queue) then
+      fields := fields || saved;
+    else
+      withheld := withheld || array(select k.kind from jsonb_object_keys(saved -> 'saved') k (kind) order by 1);
+    end if;
+  end if;
   return fields || case when withheld is null then '{}' else jsonb_build_object('withheld', withheld) end;
+end
+$$;
+
+-- Returns the keys checkpoint, result and saved of an envelope, or null if the task has saved nothing.
+create or replace function rdq._saved_fields(id uuid) returns jsonb
+language plpgsql stable
+-- Runs with the settings of envelope().
+as $$
+begin
+  return (
+    select coalesce(jsonb_object_agg(s.kind, s.value) filter (where s.value is not null), '{}') || jsonb_build_object(
+      'saved', jsonb_object_agg(
+        s.kind, jsonb_build_object('saved_at', s.saved_at, 'attempt_no', s.attempt_no, 'problem', s.problem)
+      )
+    )
+    from rdq._saved_values(id) s
+    where s.kind in ('checkpoint', 'result')
+    having count(*) > 0
+  );
 end
 $$;

@@ -134,7 +134,7 @@ begin
     "content_type": "string", "headers": "object", "lane": "string?", "seq": "whole number?", "max_attempts": "count?",
     "dedupe_key": "string?", "created_at": "time", "run_at": "time?", "give_up_at": "time?", "status": "string",
     "redrive_count": "count", "next_attempt_at": "time?", "deadline_at": "time?", "attempts": "array", "dead": "object?",
-    "edited": "object?", "origin": "object?", "withdrawn": "boolean?"}');
+    "edited": "object?", "origin": "object?", "withdrawn": "boolean?", "saved": "object?"}');
   perform rdq._check_kinds(format('attempts[%s].', a.ordinality - 1), a.value, '{
     "attempt_no": "count", "life": "count", "outcome": "string", "error_class": "string?", "error_type": "string?",
     "message": "string?", "stack": "string?", "runner": "string?", "code_version": "string?", "started_at": "time?",
@@ -286,6 +286,9 @@ declare
   status constant text := envelope ->> 'status';
   settings constant rdq.queue := rdq._queue(envelope ->> 'queue');
   lane_id constant uuid := rdq._lane_id(settings.queue, envelope ->> 'lane');
+  last_no constant integer := jsonb_array_length(envelope -> 'attempts');
+  last_life constant integer := envelope ->> 'redrive_count';
+  due_at constant timestamptz := envelope ->> 'next_attempt_at';
   letter rdq.archived;
 begin
   if status = 'IN_FLIGHT' or status = 'PENDING' and allow_pending is not true then
@@ -298,13 +301,15 @@ begin
   end if;
   insert into rdq.attempt (
     task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack, detail, runner, code_version,
-    started_at, finished_at, late_outcome, late_at, extra
+    started_at, finished_at, late_outcome, late_at, extra, asked_until
   )
   select
     id, a.attempt_no, a.life, settings.queue, a.outcome, a.error_class, rdq._clip_type(a.error_type), rdq._clip_message(a.message),
     rdq._store_stack(settings.queue, rdq._clip_stack(a.stack), rdq._clip_message(a.message)), rdq._clip_detail(a.detail), rdq._clip(a.runner, 960),
     rdq._clip(a.code_version, 960), a.started_at, a.finished_at, a.late_outcome, a.late_at,
-    case when a.detail ->> 'rdq_recovery' in ('probe', 'run') then a.detail ->> 'rdq_recovery' end
+    case when a.detail ->> 'rdq_recovery' in ('probe', 'run') then a.detail ->> 'rdq_recovery' end,
+    -- Keeps recovery from waking a task that snoozes.
+    case when rdq._is_snooze(a.outcome, a.error_type) and a.attempt_no = last_no and a.life = last_life then due_at end
   from jsonb_to_recordset(envelope -> 'attempts') a (
     attempt_no integer, life integer, outcome text, error_class text, error_type text, message text, stack text, detail jsonb,
     runner text, code_version text, started_at timestamptz, finished_at timestamptz, late_outcome text, late_at timestamptz
@@ -316,13 +321,18 @@ begin
     insert into rdq.origin (task_id, likeness, content)
     values (id, rdq._enveloped_bytes(envelope, '{origin,likeness}'), rdq._enveloped_bytes(envelope, '{origin,content}'));
   end if;
+  -- These would be left from a copy of the task that was deleted by hand.
+  delete from rdq.saved_value s where s.task_id = id;
+  if envelope ?| '{checkpoint,result,saved}' then
+    perform rdq._import_saved_value(envelope, 'checkpoint'), rdq._import_saved_value(envelope, 'result');
+  end if;
   if envelope -> 'withdrawn' = 'true' and envelope ->> 'dedupe_key' is not null then
     -- It may have been exported before it was cancelled. An open mark lets a tick see to that.
     perform rdq._mark_withdrawn(id, life => null);
   end if;
   if status = 'PENDING' then
     perform rdq._schedule(array[rdq._new_ticket(
-      id, settings.queue, (envelope ->> 'next_attempt_at')::timestamptz, (envelope ->> 'redrive_count')::integer,
+      id, settings.queue, due_at, last_life,
       (envelope ->> 'deadline_at')::timestamptz, lane_id, (envelope ->> 'seq')::bigint
     )]);
   elsif status = 'DEAD' then
@@ -343,6 +353,34 @@ begin
       insert into rdq.archived select (letter).*;
     end if;
   end if;
+end
+$$;
+
+-- Stores the checkpoint or the result of an envelope, if it has one. Refuses (RD002, RD006) what no worker could save.
+create or replace function rdq._import_saved_value(envelope jsonb, its_kind text) returns void
+language plpgsql
+-- Runs with the settings of import_tasks().
+as $$
+declare
+  id constant uuid := envelope ->> 'id';
+  given constant jsonb := nullif(envelope -> its_kind, 'null');
+  about constant jsonb := envelope -> 'saved' -> its_kind;
+begin
+  perform
+    rdq._check_kinds('saved.', envelope -> 'saved', jsonb_build_object(its_kind, 'object?')),
+    rdq._check_kinds(
+      format('saved.%s.', its_kind), about, '{"saved_at": "time?", "attempt_no": "count?", "problem": "string?"}'
+    ),
+    rdq._check_saved_value(its_kind, given);
+  insert into rdq.saved_value (task_id, kind, value, problem, attempt_no, saved_at)
+  select
+    id, its_kind, given, case when given is null then rdq._clip_message(about ->> 'problem') end,
+    -- rdq.result shows only what the last attempt has saved.
+    coalesce(
+      about ->> 'attempt_no', case its_kind when 'result' then envelope #>> '{attempts,-1,attempt_no}' end
+    )::integer,
+    rdq._saved_at(id, coalesce((about ->> 'saved_at')::timestamptz, clock_timestamp()))
+  where given is not null or its_kind = 'result' and about ->> 'problem' is not null;
 end
 $$;
 

@@ -121,9 +121,13 @@ as $$
     select s.term_no, s.term,
       string_agg(p.pattern, '' order by s.place) filter (where s.is_head) as head,
       string_agg(p.pattern, '' order by s.place) filter (where not s.is_head) as tail,
-      -- Of several backslashes before an escaped first letter, all but the last may be text, as in a Windows path.
+      -- The escape of a first letter has 1, 2, 4 or 8 backslashes, because each level of JSON doubles them. Any others
+      -- before it are text, as in a Windows path.
       string_agg(
-        case s.place when 1 then regexp_replace(p.pattern, E'([:|]\\\\\\\\)[+]', E'\\1', 'g') else p.pattern end,
+        case s.place
+          when 1 then regexp_replace(p.pattern, E'([:|])(\\\\\\\\)[+]', E'\\1\\2(?:\\2(?:\\2{2}(?:\\2{4})?)?)?', 'g')
+          else p.pattern
+        end,
         '' order by s.place
       ) filter (where s.is_head) as shortest_head
     from signs s join patterns p using (sign, is_folded)

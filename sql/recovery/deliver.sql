@@ -81,7 +81,11 @@ begin
     from (
       select m.* from rdq.recovery_task m where m.incident_id = r.incident_id order by m.due_at, m.lot limit 10000 / cardinality(recoveries)
     ) m
+    -- Tasks that have snoozed may still be out.
     where rdq._may_go(m, has_news => true)
+      and m.task_id not in (
+        select o.task_id from rdq.redriven o where o.recovery_id = r.incident_id and o.outcome is null
+      )
   ) m
   where not rdq._recovery_is_stopped(r);
   perform rdq._await_turn(r, '0', 0) from unnest(recoveries) r where (r.incident_id = any (senders)) is not true;
@@ -118,12 +122,19 @@ begin
       when u.settled_at is not null then true
       -- A lane that is through does not wait for the slow ones of its run.
       when u.state in ('DONE', 'CANCELLED') or u.state_code in ('lanes', 'outcomes') then
-        (select true from rdq.redriven o where o.recovery_id = r.incident_id and o.outcome is null limit 1) is null
+        (
+          select true from rdq.redriven o
+          where o.recovery_id = r.incident_id and o.outcome is null and not rdq._has_snoozed(o) limit 1
+        ) is null
         and (u.state = 'CANCELLED' or (
           select true from rdq.batch b where b.run_id = r.run_id and b.lane_id = r.destination and b.waits_for is not null limit 1
         ) is null)
     end
   loop
+    perform rdq._defer_snoozed(array_agg(o.task_id), every)
+    from rdq.redriven o
+    where o.recovery_id = (ended.recovery).incident_id and o.outcome is null
+    having count(*) > 0;
     perform rdq._await_turn(
       ended.recovery, case when ended.has_more then '0' else ended.ended_at + rdq._rest(every, 0) - clock_timestamp() end, 0
     );

@@ -52,7 +52,11 @@ begin
     insert into rdq.recovery_task select t.* from unnest(tasks) t;
     perform rdq._begin_recovery(t.incident_id, every, min(t.due_at), max(a.asked_until))
     from unnest(tasks) t
-    left join lateral (select a.asked_until from rdq.attempt a where a.task_id = t.task_id order by a.attempt_no desc limit 1) a on true
+    -- A Retry-After holds the whole incident, but a snooze only its own task.
+    left join lateral (
+      select a.asked_until from rdq.attempt a
+      where a.task_id = t.task_id and not rdq._is_snooze(a.outcome, a.error_type) order by a.attempt_no desc limit 1
+    ) a on true
     where t.due_at is not null
     group by t.incident_id;
   end if;
@@ -185,6 +189,10 @@ declare
 begin
   if task_ids = '{}' then
     return;
+  end if;
+  if not have_succeeded then
+    -- Nothing else would put back a task that snoozes, so it is followed until that has been done.
+    task_ids := array(select unnest(task_ids) except select unnest(rdq._recall_snoozed(task_ids)));
   end if;
   with dropped as (
     delete from rdq.recovery_task m where m.task_id = any (task_ids)

@@ -26,7 +26,10 @@ declare
       where o.sent_at > passed_until or (select true from rdq.lease l where l.task_id = o.task_id)
     ))
     from rdq.incident_record i
-    cross join lateral (select o.* from rdq.redriven o where o.redrive_id = i.incident_id and o.outcome is null limit 1) o
+    cross join lateral (
+      select o.* from rdq.redriven o
+      where o.redrive_id = i.incident_id and o.outcome is null and not rdq._has_snoozed(o) limit 1
+    ) o
     where i.queue = state.queue and i.state = 'PROBING'
   );
   stream rdq.probe_stream;
@@ -92,6 +95,7 @@ begin
     select
       count(*) as tasks, min(m.due_at) filter (where m.is_wanted) as due_at, array_agg(c.task_id) filter (where not m.is_wanted) as dropped,
       array_agg(c.task_id) filter (where (m.since, m.failed_at) <> (c.since, (c.failure).finished_at) and c.verdict = 'now') as changed,
+      array_agg(c.task_id) filter (where c.obstacle in ('under_way', 'retry_after')) as waiting,
       array_agg(c.task_id order by m.due_at, m.lot) filter (where c.verdict = 'now' and m.may_go and (c.task_id = head or not is_strict))
         as ready
     into next
@@ -122,6 +126,7 @@ begin
     end;
     perform rdq._await_turn(incident);
   end if;
+  perform rdq._defer_snoozed(next.waiting, every) where next.waiting is not null;
   perform rdq._unfollow(next.dropped) where next.dropped is not null;
   -- A revert leaves no note, and a flood may have hidden one.
   perform rdq._note_again(incident.queue, 'MOVED', next.changed) where next.changed is not null;
@@ -175,11 +180,16 @@ declare
   proven uuid[] := '{}';
 begin
   for incident in select i.* from rdq.incident_record i where i.queue = state.queue and i.state = 'PROBING' loop
-    continue when exists (select from rdq.redriven o where o.redrive_id = incident.incident_id and o.outcome is null);
+    continue when exists (
+      select from rdq.redriven o
+      where o.redrive_id = incident.incident_id and o.outcome is null and not rdq._has_snoozed(o)
+    );
+    -- There is no outcome if the probe has snoozed, and there may be several if earlier ones had.
     with ended as (delete from rdq.redriven o where o.redrive_id = incident.incident_id and o.outcome is not null returning o.*)
     select e.outcome, m.backoff, case when m.failed_at > e.sent_at then m.failed_at end as failed_at into probe
     from ended e
-    left join lateral (select m.* from rdq.recovery_task m where m.task_id = e.task_id limit 1) m on true;
+    left join lateral (select m.* from rdq.recovery_task m where m.task_id = e.task_id limit 1) m on true
+    order by e.outcome = 'SUCCEEDED' desc, e.sent_at desc;
     if probe.outcome = 'SUCCEEDED' then
       state.spare_probes := least(state.spare_probes + 2, 100);
       update rdq.incident_record i set state = 'PROVEN'

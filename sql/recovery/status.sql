@@ -129,6 +129,8 @@ begin
     from rdq.incident_record r
     where r.queue = stop_recovery.queue collate "C" and r.state <> 'RESTING' and r.fingerprint = any (fingerprints collate "C")
   ) s;
+  -- Tasks that snooze may be out for an earlier probe or run.
+  perform rdq._recall_stopped(queue, since => statement_timestamp());
 end
 $$;
 

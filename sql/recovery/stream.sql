@@ -128,6 +128,7 @@ as $$
 declare
   incident rdq.incident_record;
 begin
+  perform rdq._read_late_probes(incident_ids);
   for incident in
     update rdq.incident_record i
     set state = null, stream_id = null, probe_at = null, (announced_at, review_at) = (

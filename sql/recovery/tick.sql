@@ -80,10 +80,15 @@ begin
     where i.is_unwanted or o.was_at < oldest and (o.letter).task_id is not null
     limit 1000
   ));
+  -- An incident that rests may have tasks out that snooze. The margin is for one that was locked at the last look.
+  perform rdq._recall_stopped(state.queue, since => state.looked_at - interval '1 minute');
   expired := array(
     select m.task_id
-    from (select m.task_id from rdq.recovery_task m where m.queue = state.queue and m.since < oldest order by m.since limit most) m
-    where not rdq._is_out(m.task_id)
+    from (
+      select m.task_id, m.life from rdq.recovery_task m
+      where m.queue = state.queue and m.since < oldest order by m.since limit most
+    ) m
+    where not rdq._is_out(m.task_id) or (select rdq._has_snoozed(o) from rdq._extra(m.task_id, m.life) o)
   );
   if expired <> '{}' then
     -- Without the setting, nothing counts as given up.

@@ -92,7 +92,8 @@ begin
     from left_dead l
     cross join lateral (
       values (case when l.is_over then 'over' else 'dead' end),
-        (case when not l.is_over and rdq._is_denial(l.latest) then 'denied' end)
+        (case when not l.is_over and rdq._is_denial(l.latest) then 'denied' end),
+        (case when not l.is_over and rdq._is_snooze((l.latest).outcome, (l.latest).error_type) then 'snoozed' end)
     ) c (code)
   ),
   chosen as materialized (
@@ -133,6 +134,7 @@ a row for each of these that applies in any of its lanes, or in `lane`, in this 
 | `refused` | true | the latest error is another refusal, such as a 404 |
 | `no_outage` | true | it may be a bug or a bad payload |
 | `unroutable` | true | no worker takes its handler |
+| `snoozed` | true | its tasks were still snoozing at their deadline, or after their last snooze |
 | `stopped` | true | somebody has stopped its recovery |
 | `paused` | true | its queue or lane is paused |
 | `run_waits` | true | a paused or halted run has its tasks |
@@ -220,6 +222,9 @@ as $$
       'After any other fix, redrive them, since their delays keep doubling.'),
     ('unroutable', true, 'Start a worker that can run these tasks.',
       'Workers keep handing them back, so they will die. If a name is wrong, cancel, correct and redrive them.'),
+    ('snoozed', true, 'Check what these tasks waited for.',
+      'They ran out of time or of snoozes. If it only takes longer, let the handler snooze for longer or give them a '
+      'later deadline. A redrive begins a new count.'),
     ('stopped', true, 'Resume the recovery, or redrive.', 'Until then, its dead letters stay dead.'),
     ('paused', true, 'Resume the paused {paused:raw}[ ({reason})][, and {others}].',
       'Until then, rdq tries no task there, and cannot know whether the cause is over.[ The pause ends '
@@ -353,7 +358,7 @@ begin
       union all select l.life from rdq.lease l where l.task_id = t.id
       limit 1
     ) k
-    cross join lateral rdq._last_failure(t.id, k.life) a
+    cross join lateral rdq._causing_attempt(t.id, k.life, counts_release => false) a
     where a.queue = queue
     limit 1
   ) t
@@ -361,7 +366,8 @@ begin
 end
 $$;
 
--- Returns a few dead letters of a cause that recovery will not send, each with its last failure if it has one.
+-- Returns a few dead letters of a cause that recovery will not send, each with its last failure if it has one, or
+-- with the snooze that it has died of.
 create or replace function rdq._letters_left_dead(queue text, fingerprints text[], lane_id uuid)
 returns table (incident rdq.incident_record, latest rdq.attempt, may_have_happened boolean)
 language plpgsql stable
@@ -379,7 +385,12 @@ declare
   recovers constant boolean := exists (select from rdq._recover_setting(queue));
 begin
   return query
-  select rdq._incident_of_letter(d::rdq.dead), (select a::rdq.attempt from rdq._last_failure(d.task_id, d.life) a),
+  select rdq._incident_of_letter(d::rdq.dead),
+    case
+      when rdq._died_of_snoozing(d.error_class, d.error_type)
+        then (select a::rdq.attempt from rdq._fatal_attempt(d.task_id, d.reason, d.dead_at) a)
+      else (select a::rdq.attempt from rdq._last_failure(d.task_id, d.life) a)
+    end,
     (d.error_class = 'AMBIGUOUS' and d.reason <> 'DEAD_LETTERED') is true
   from (
     select d.*

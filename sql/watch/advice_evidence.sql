@@ -23,6 +23,7 @@ begin
   -- Each pattern sets failures against a success, and streak_since is the end of the last one.
   if isfinite(incident.streak_since) is not true or latest.task_id is null or rdq._is_throttled(latest)
     or incident.state in ('PROVEN', 'SENDING') or incident.healed_at > incident.failed_at
+    or rdq._is_snooze(latest.outcome, latest.error_type)
   then
     return;
   end if;

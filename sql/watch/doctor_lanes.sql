@@ -91,7 +91,7 @@ as $$
       bool_or(f.error_type = 'http.429' or f.detail -> 'status' = '429') is true as is_throttled
     from rdq._tried_tasks(settings.queue, statement_timestamp(), 50) t
     cross join lateral (select d.task_id, d.lane_id from rdq.due d where d.task_id = t.task_id limit 1) d
-    cross join lateral rdq._last_failure(t.task_id, t.life) f
+    cross join lateral rdq._causing_attempt(t.task_id, t.life, counts_release => false) f
     where d.lane_id is not null
     group by d.lane_id
   ) l

@@ -22,7 +22,7 @@ as $$
       statement_timestamp() - least(o.due_at, o.laned_at) as due_for, statement_timestamp() - o.expires_at as expired_for,
       statement_timestamp() - o.due_at as unlaned_for,
       statement_timestamp() - case when o.laned_at is not null then rdq._lanes_ready_since(q) end as lanes_for,
-      q.max_running, rdq._queue_block(q) as blocked_by
+      o.laned_at, q.max_running, rdq._queue_block(q) as blocked_by
     from rdq.queue q
     cross join lateral (select o.due_at, o.laned_at, o.expires_at from rdq._oldest(q.queue) o offset 0) o
     where rdq._permitted(q.queue, patterns)
@@ -63,6 +63,8 @@ as $$
   from queue q
   left join held h on h.queue = q.queue
   where q.blocked_by = 'queue_max_running' and q.due_for > interval '5 minutes'
+    and greatest(q.unlaned_for, statement_timestamp() - rdq._lanes_due_since(rdq._queue(q.queue), q.laned_at))
+      > interval '5 minutes'
   union all
   select
     'warning', q.queue,
@@ -173,7 +175,7 @@ as $$
   cross join lateral (
     select t.handler, coalesce(a.error_type, a.outcome) as error_type, count(*) as tasks
     from rdq._tried_tasks(q.queue, statement_timestamp(), 500) d
-    cross join lateral rdq._last_failure(d.task_id, d.life) a
+    cross join lateral rdq._causing_attempt(d.task_id, d.life, counts_release => false) a
     cross join lateral (select t.handler from rdq.task t where t.id = d.task_id limit 1) t
     -- What recovery has sent waits for no retry.
     where not rdq._is_extra(a.task_id, a.life)
@@ -319,6 +321,7 @@ as $$
     select d.handler, min(coalesce(d.error_type, 'an error')) as error_type, count(*) as letters
     from rdq._latest_deaths(q.queue, statement_timestamp() - interval '3 days', 100) d
     where d.reason in ('EXHAUSTED', 'AMBIGUOUS') and (d.error_class = 'TRANSIENT' or q.ambiguous_attempts > 1)
+      and not rdq._died_of_snoozing(d.error_class, d.error_type)
     group by d.fingerprint, d.handler
     having count(*) >= 20
     order by 3 desc, 1, 2

@@ -25,13 +25,13 @@ as $$
     cross join lateral (
       select (array_agg(a.message order by a.attempt_no desc))[1] as message, max(a.finished_at) as finished_at
       from (
-        select a.outcome, a.message, a.attempt_no, a.finished_at
+        select a.outcome, a.error_type, a.message, a.attempt_no, a.finished_at
         from rdq.attempt a
         where a.task_id = d.task_id and a.life = d.life
         order by a.attempt_no desc
         limit 2
       ) a
-      having count(*) filter (where a.outcome = 'RELEASED') = 2
+      having count(*) filter (where not rdq._is_result_or_snooze(a.outcome, a.error_type)) = 2
     ) r
     where rdq._permitted(q.queue, patterns)
   ) n

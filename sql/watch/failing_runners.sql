@@ -30,6 +30,7 @@ comment on function rdq.failing_runners(text) is
 'Returns the runners that have failed in the last day where others succeeded: a row for each queue, handler and runner, and at
 most twenty for a queue. A runner is listed from about ten failed tasks in a row, until it has succeeded three times in a row.
 Releases and expired leases count as failures, unless they came all at once, as at a shutdown or a crash.
+A snooze is neither a failure nor a success.
 
 - `attempts`, `failures`: its own, since it began to fail
 - `other_attempts`, `other_failures`: those of healthy runners for the same handler, at about the time of its last failure
@@ -171,6 +172,6 @@ begin
   cross join lateral (select a.* from rdq.attempt a where a.task_id = k.task_id order by a.attempt_no desc limit 5) a
   where a.queue = queue collate "C" and a.finished_at > since and a.started_at is not null and a.outcome <> 'SUCCEEDED'
     -- A release with a token is a cancel.
-    and (a.outcome <> 'RELEASED' or a.claim_token is null);
+    and (a.outcome <> 'RELEASED' or a.claim_token is null) and not rdq._is_snooze(a.outcome, a.error_type);
 end
 $$;

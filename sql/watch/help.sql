@@ -18,13 +18,14 @@ left join lateral (
       (1, 'submit', '^(submit|guard|withdraw|hand_over|max_payload|uuid)'),
       (2, 'causes', 'cause|^fail(ures|ing)|fingerprint|in_common|regroup|code_versions|recover'),
       (3, 'runs', '(^|_)runs?($|_)'),
-      (4, 'dead letters', '^(dlq|dead|archive|import)|^(redrive|rehearse|restore|purge|skip)$'),
-      (5, 'tasks', '^(tasks|running|retry|payload|history|envelope|search|full_id|why|attempt|cancel|erase)'),
+      (4, 'dead letters', '^(dlq|dead|archive|import)|^(redrive|rehearse|restore|purge|skip|set_checkpoint)$'),
+      (5, 'tasks', '^(tasks|running|retry|payload|history|envelope|search|full_id|why|attempt|cancel|erase|checkpoint)'),
+      (5, 'tasks', '^result$'),
       (6, 'queues', '(?<!refused_)queue|endpoint|retention|correct_times'),
       (7, 'lanes', 'lane'),
       (8, 'installation', 'doctor|help|version|revision|access|grants|token|audit|runners'),
       (9, 'workers', 'claim|runner|work|callbacks|exchange|heartbeat|is_edited|complete|fail|report|release|hand_back|tick|upkeep'),
-      (9, 'workers', 'next_due|idle|unless|refused|policies|redelivery|may_resend'),
+      (9, 'workers', 'next_due|idle|unless|refused|policies|redelivery|may_resend|snooze|^(save|load)_'),
       (10, 'brokers', '^(source|take_in|origin|sent|settle|unread|sighted|hold_back|awaited|withhold|left_out|group_warnings)|review'),
       (11, 'servers', 'authenticate|session|known')
   ) t (place, topic, names)

@@ -1,6 +1,7 @@
 -- Hit: in which part of a task a search finds a term, and what it says of that task.
 
--- Returns the parts of what was submitted that have a term. An origin and an earlier payload count only if nothing is hidden.
+-- Returns the parts of what was submitted or saved that have a term. An origin, an earlier payload and a saved value
+-- count only if nothing is hidden.
 create or replace function rdq._parts_with(
   task_id uuid, dedupe_key text, lane text, headers jsonb, payload bytea, is_edited boolean, hidden jsonb, sieves bytea[], pattern text
 ) returns table (part text, content text)
@@ -28,7 +29,17 @@ as $$
   from rdq.audit a
   where is_edited and hidden = '[]' and a.task_id = _parts_with.task_id
     and rdq._has(decode(a.before ->> 'payload', 'base64'), sieves, pattern) and rdq._hidden_by_queue() -> a.queue = '[]'
+  union all
+  select s.kind, concat(s.value, s.problem)
+  from rdq._saved_values(_parts_with.task_id) s
+  where (select exists (select from rdq.saved_value)) and hidden = '[]'
+    and rdq._has(concat(s.value, s.problem), sieves, pattern)
 $$;
+
+-- Tells whether a part of _parts_with() was saved by a handler, and not submitted.
+create or replace function rdq._is_saved_part(part text) returns boolean
+language sql immutable
+return part in ('checkpoint', 'result');
 
 -- Returns the "matches" of a hit. They are not redacted, so only for an admin.
 create or replace function rdq._excerpts(task_id uuid, sieves bytea[], pattern text) returns jsonb
@@ -126,7 +137,13 @@ begin
         select case h.hold when 'queue_paused' then ', but its queue is paused' when 'paused' then ', but its lane is paused' when 'breaker' then ', but its lane is held' end
         from rdq._hold_reason(task.queue, rdq._lane_id(task.queue, task.lane)) h (hold)
       ),
-      '; failed with ' || error
+      coalesce(
+        (
+          select concat('; snoozed', ' (' || rdq._one_line(s.message) || ')')
+          from rdq._final_snooze(task.task_id, task.redrive_count) s
+        ),
+        '; failed with ' || error
+      )
     )
     when 'IN_FLIGHT' then coalesce(
       'sent back to its broker ' || rdq._in_words(moment - task.sent_at) || ' ago',

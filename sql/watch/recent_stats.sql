@@ -54,7 +54,11 @@ begin
       select count(*) from rdq._sql_attempts s where l.expired > 0 and s.queue = c.queue and s.expires_at between m.expires_from and moment
     ),
     c.dead,
-    moment - least(d.due_at, laned.due_at), moment - c.oldest_dead_at, c.counted_at, recount,
+    moment - least(d.due_at, case (m.settings).lane_order
+      when 'strict' then rdq._lanes_due_since(m.settings, laned.due_at)
+      else laned.due_at
+    end),
+    moment - c.oldest_dead_at, c.counted_at, recount,
     l.slots + case
       -- A lane that is full or stopped has no turn.
       when m.paused_at is null and coalesce(
@@ -109,6 +113,9 @@ comment on function rdq.recent_queue_stats() is
 'Returns what the view `rdq.queue_stats` shows, for callers that ask often. If counting takes more than 20 ms,
 `due`, `scheduled`, `dead` and `oldest_dead_age` come from the last count, which was made at `counted_at`.
 `recount_due` is true if it is time to call `rdq.refresh_queue_stats`.
+
+Alerts read this `oldest_due_age`. So unlike that of the view, it counts the tasks of a strict lane whose first task has
+snoozed only from the end of that snooze.
 
 `demand` is for autoscalers: how many slots of workers the queue can use. It counts the tasks in flight, also those
 whose lease has expired, but no more for a worker than its `concurrency`. If a task may start within a minute, it adds the due tasks, but

@@ -60,6 +60,7 @@ the archive. It returns one row, whose `hits` are objects with `kind` (`task`, `
 - `status`, `handler`, `created_at`, and `summary`: when it was delivered, when its next attempt is, or of what it has died
 - `carries`: whether the term is its id, or stands whole in what was submitted: as no part of a longer word, number, name or address.
   It is false for a number or name amid other words, and if only an error or an event quotes the term.
+  A `checkpoint` or `result` counts as submitted once its task has succeeded.
 - `matches`, if the task was read and you are its admin: up to 10 places in what was submitted, 3 in each part, and only whole
   ones if there are any.
   Each has `found_in`, the name of the `field` or null, and an `excerpt` in which `[term]` stands for the term.
@@ -70,7 +71,7 @@ nothing, it looks for a `run`, and takes 8 to 12 digits for the end of an id, as
 Then it reads tasks. It finds the last 8 digits of an `id`, and the term in a `dedupe_key`, a `lane`, the `name=value` of a `header`, the
 `payload` as `rdq.payload` shows it to you, that of an `event`, or the payload before an `edit`; and in the `error_type`, `message`, `stack`
 or `detail` of any attempt. The term is text, and is also found where JSON or a URL has escaped it. Upper and lower case differ, except in
-ids, fingerprints, and a term that has an `@`.
+ids, fingerprints, and a term that has an `@`. It reads a `checkpoint` or `result` too, if you may see it.
 
 A call stops at `max_rows` hits, or after a second. To go on, give `page` as `after`; it is null when all were read. `read_until` is the
 time of the last task read. `payloads_read` is less than `tasks_read` where you are not an inspector.
@@ -259,6 +260,11 @@ declare
           from rdq._parts_with(
             k.id, k.dedupe_key, k.lane, k.headers, s.payload, k.first_payload_hash is not null, hidden -> k.queue, sieves, whole
           ) w
+          -- A mailing that has only got as far as this person still has to reach the others.
+          where case when not rdq._is_saved_part(w.part) then true else
+            (select a.outcome = 'SUCCEEDED' from rdq.attempt a where a.task_id = k.id
+              order by a.attempt_no desc limit 1)
+          end
           limit 1
         ) end
         offset 0

@@ -106,7 +106,7 @@ begin
     coalesce(bool_or(d.weight <> 1), false), rdq._succeeded_per_minute(_activity.queue)
   into retrying, in_backoff, retrying_estimated, succeeded_per_minute
   from rdq._sample_tickets(array[_activity.queue], null, 2000) d
-  left join lateral rdq._last_failure(d.task_id, d.life) a on true;
+  left join lateral rdq._causing_attempt(d.task_id, d.life, counts_release => false) a on true;
 end
 $$;
 
@@ -168,7 +168,7 @@ comment on view rdq.queue_stats is
 task, and `oldest_dead_age` that of the oldest dead letter. `expired` counts the tasks in flight whose lease has ended
 and that no worker has reclaimed yet, except those whose handler is still running in `rdq.work`.
 
-- `retrying`: the due and scheduled tasks that have failed; `rdq.retry_groups` says why
+- `retrying`: the due and scheduled tasks that have failed, and not snoozed since; `rdq.retry_groups` says why
 - `in_backoff`: those of them that are not due yet. The other `scheduled` tasks have not failed.
 - `retrying_estimated`: these two come from a sample of 2,000 waiting tasks
 - `succeeded_per_minute`: the successes of the last minute that retention has not deleted. Beyond a thousand, it is the

@@ -53,6 +53,7 @@ decisive one first. Of the limits of its lane, only the first that applies is sh
 - `actions`: objects with a `text`, a statement in `sql`, and in `command` the arguments of `rdq-runner`, or null. They
   are alternatives, and some only show more.
 - `detail`: the facts. `kind` tells the cases of a code apart, and `until` is when the reason ends by itself.
+  The `kind` of `backoff`, `order` or `dead` is `snoozed` if it snoozes, waits behind one that does, or died of it.
 
 A `PENDING` task has the causes of `rdq.why_waiting` as its codes. The others are these, and more may be added:
 
@@ -112,6 +113,8 @@ which the cause ends by itself, if that is known. The causes are those of `block
 For the cause `breaker`, `detail` has the `state` of `rdq.lane_health`, which tells `Retry-After` from failures.
 If a handler that outlives its timeout or cancel holds the key or a place, `stopping` has its `task_id`, `handler`
 and `runner`. If a worker has given the task back, `release_reason` in the row `backoff` or `ready` has its words.
+If it has snoozed, `snooze` there has the `reason`, the `count` so far, how many are `left`, and its `give_up_at`. The
+row `order` has the same for the first task of the lane, while that one snoozes.
 
 `rdq.why` answers for every state. A role that may execute only this function gets those rows too: while the setting
 `rdq.why` has the task''s id, the next call returns them, with all their columns in `detail`.

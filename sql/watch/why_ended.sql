@@ -37,6 +37,7 @@ declare
   death jsonb := jsonb_build_object(
     'dead_reason', letter.reason, 'dead_at', letter.dead_at, 'fingerprint', letter.fingerprint,
     'error', rdq._error_line(letter.error_type, letter.message),
+    'snoozed', nullif(rdq._died_of_snoozing(letter.error_class, letter.error_type), false),
     'destination', rdq._broker_destination(task), 'blocks', nullif(letter.blocks, false),
     'out_of_order', nullif(is_strict and rdq._is_out_of_order(task.id, to_queue => null, to_handler => null), false),
     'may_have_happened', case when letter.error_class = 'AMBIGUOUS' and letter.reason <> 'DEAD_LETTERED' then true end
@@ -92,6 +93,7 @@ begin
       when state = 'parked' and head is not null then 'behind'
       when state = 'dead' and letter.reason = 'UNROUTABLE' then 'unroutable'
       when state = 'dead' and rdq._is_probably_over(rdq._incident_of_letter(letter)) then 'over'
+      when state = 'dead' and death -> 'snoozed' = 'true' then 'snoozed'
     end, null, death
   )
   select r.code, r.kind, r.not_before, r.facts from reason r order by r.rank, r.place;

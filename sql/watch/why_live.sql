@@ -22,7 +22,9 @@ begin
       'breaker', (select l.breaker from rdq.lane_status(task.queue, task.lane) l),
       'state', (select h.state from rdq.lane_health(task.queue, task.lane) h)
     )
-    when w.cause in ('dead_head', 'order') then jsonb_build_object('head_task_id', head)
+    when w.cause in ('dead_head', 'order') then jsonb_build_object(
+      'head_task_id', head, 'snooze', case when w.until > clock_timestamp() then rdq._snooze_facts(head) end
+    )
     when w.cause = 'max_running' then jsonb_build_object(
       'max_running', s.max_running,
       'running', (select count(*) from rdq._running(task.queue, its_lane, statement_timestamp()))
@@ -31,7 +33,7 @@ begin
     when w.cause = 'rate' then jsonb_build_object('per_second', s.per_second, 'burst', s.burst)
     when w.cause in ('backoff', 'ready') then jsonb_build_object('release_reason', (
       select r.facts -> 'release_reason' from rdq.due d, rdq._why_released(task, d.life) r where d.task_id = task.id
-    ))
+    ), 'snooze', rdq._snooze_facts(task.id))
     else '{}'
   end)
   from rdq._waiting_causes(task.id, gate) with ordinality w
@@ -52,6 +54,22 @@ begin
 end
 $$;
 
+-- Describes the snooze with which the last attempt of a PENDING task has ended; null for any other task.
+create or replace function rdq._snooze_facts(task_id uuid) returns jsonb
+language plpgsql stable
+as $$
+begin
+  return (
+    select jsonb_build_object(
+      'reason', rdq._one_line(s.message), 'count', rdq._snoozes_in(s.detail),
+      'left', rdq._max_snoozes() - rdq._snoozes_in(s.detail), 'give_up_at', nullif(d.give_up_at, 'infinity')
+    )
+    from rdq.due d, rdq._final_snooze(d.task_id, d.life) s
+    where d.task_id = _snooze_facts.task_id
+  );
+end
+$$;
+
 -- Returns the reasons of a PENDING task.
 create or replace function rdq._why_pending(task rdq.task, ticket rdq.due)
 returns table (code text, kind text, not_before timestamptz, facts jsonb)
@@ -66,7 +84,11 @@ begin
   end if;
 
   return query
-  with recovery as materialized (select r.* from rdq._why_recovery(task) r),
+  with recovery as materialized (
+    select r.* from rdq._why_recovery(task) r
+    -- Recovery cuts no snooze short, and an error from before it is not why the task waits.
+    where not exists (select from rdq._final_snooze(task.id, ticket.life))
+  ),
   hold as materialized (
     select
       h.code, h.kind, h.facts, h.ordinality,
@@ -152,6 +174,7 @@ begin
       when code = 'order' and exists (
         select from rdq.due d, rdq._why_unfit(rdq._task(head), d) where d.task_id = head
       ) then 'unfit'
+      when code in ('backoff', 'order') and hold.detail ? 'snooze' then 'snoozed'
       -- retry_now() refuses a task that has no cause.
       when code = 'backoff' and not exists (select from rdq._causing_attempt(task.id, ticket.life)) then 'released'
       when code = 'ready' and rdq._returns(task.queue) then 'source'
@@ -162,7 +185,7 @@ begin
       when kind in ('stopping', 'half_open', 'opening', 'unfit') or code = 'max_running' then null
       -- The head may leave before it is due: by recovery, or at its deadline.
       when code = 'order' and (
-        exists (select from rdq._recover_setting(task.queue))
+        kind is distinct from 'snoozed' and exists (select from rdq._recover_setting(task.queue))
         or (select d.give_up_at < d.due_at from rdq.due d where d.task_id = head)
       ) then null
       else hold.until

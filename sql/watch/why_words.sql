@@ -28,10 +28,13 @@ begin
       when 'queue_max_running' then 'a place in this queue, which is full'
     end,
     'death', case facts ->> 'dead_reason'
-      when 'EXHAUSTED' then 'it had used up its attempts'
+      when 'EXHAUSTED' then 'it had used up its ' || case when facts ? 'snoozed' then 'snoozes' else 'attempts' end
       when 'PERMANENT' then 'its error counts as permanent'
       when 'AMBIGUOUS' then 'nobody knows whether its work took effect'
-      when 'DEADLINE' then 'it could not run before its deadline'
+      when 'DEADLINE' then case
+        when facts ? 'snoozed' then 'it had snoozed, and could not run again before its deadline'
+        else 'it could not run before its deadline'
+      end
       when 'VANISHED' then 'its workers kept vanishing'
       when 'UNROUTABLE' then 'no handler could run it'
       when 'CANCELLED' then 'somebody cancelled it'
@@ -83,6 +86,10 @@ as $$
     ('backoff', 'released', '{history}',
       'It is offered to the workers again {until:relative}.',
       'It runs then only if a worker can take it.'),
+    ('backoff', 'snoozed', '{history, retry_now}',
+      'Its handler has snoozed it[ ({snooze.reason})], and it is due again {until:relative}.[ It has snoozed '
+        '{snooze.count:times}, with {snooze.left} left.][ Its deadline is {snooze.give_up_at:relative}.]',
+      'Wait: a snooze uses up no attempt. Retry it now if what it waits for has come, or cancel it if that cannot.'),
     ('queue_paused', null, '{resume_queue}',
       'Its queue is paused[ ({reason})].',
       'Resume the queue.'),
@@ -123,6 +130,10 @@ as $$
     ('order', null, '{ask_head}',
       'Its lane keeps a strict order, and an earlier task has not finished.',
       'See what that task waits for.'),
+    ('order', 'snoozed', '{ask_head}',
+      'Its lane keeps a strict order, and an earlier task snoozes[ ({snooze.reason})]. That one is due again '
+        '{until:relative}.[ It has snoozed {snooze.count:times}, with {snooze.left} left.]',
+      'Wait: the lane goes on when that task has finished.'),
     ('order', 'unfit', '{ask_head}',
       'Its lane keeps a strict order, and the task before it cannot run any more. The claim that finds that one '
         'makes it a dead letter.',
@@ -269,6 +280,11 @@ as $$
       'It is a dead letter ({dead_reason}), because {death}. It runs only if you redrive it[, which sends it back '
         'to {destination}].[ Its error: {error:sentence}][{blocks:if} Its lane waits for it.]',
       'Start a worker that can run the handler {handler} and redrive it, or redrive it to another handler.'),
+    ('dead', 'snoozed', '{show, redrive}',
+      'It is a dead letter ({dead_reason}), because {death}. It runs only if you redrive it.[ Its last attempt: '
+        '{error:sentence}][{blocks:if} Its lane waits for it.]',
+      'Check what it waited for, and redrive it, which begins a new count of snoozes.[{out_of_order:if} Its lane has '
+        'gone on, so it would run out of order.]'),
     (null, 'attended', '{show}',
       'It is a dead letter ({dead_reason}), because {death}.[ Its error: {error:sentence}][{blocks:if} Its lane '
         'waits for it.]',

@@ -107,7 +107,9 @@ declare
   attempt constant rdq.attempt := rdq._final_attempt(task.id);
   releases bigint;
 begin
-  if (attempt.outcome = 'RELEASED' and attempt.life = life and attempt.claim_token is null) is not true then
+  if (attempt.outcome = 'RELEASED' and attempt.life = life and attempt.claim_token is null) is not true
+    or rdq._is_snooze(attempt.outcome, attempt.error_type)
+  then
     return;
   end if;
   select h.releases into releases from rdq._tally(task.id, life, has_history => true) h;

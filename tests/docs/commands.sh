@@ -6,6 +6,7 @@ rdq-runner task list payments PENDING
 rdq-runner task search tenant=acme --queue payments --status SUCCEEDED
 rdq-runner task show 01980000-0000-7000-8000-000000000000
 rdq-runner task why 01980000-0000-7000-8000-000000000000   # why it is not running
+rdq-runner task checkpoint 01980000-0000-7000-8000-000000000000   # how far it got
 rdq-runner retries --tasks --lane acme
 rdq-runner retry-now 01980000-0000-7000-8000-000000000000
 rdq-runner retry-now --fingerprint 0123456789abcdef --per-second 20

@@ -75,8 +75,8 @@ def test_the_guide_to_handlers_runs(database: str, db: Connection) -> None:
         submit(db, "payments", handler, {"order": 42})
 
     def serve() -> None:
-        done = "select from rdq.attempt where outcome = 'SUCCEEDED'"
-        wait_until(lambda: db.execute(done).rowcount == 3)
+        done = "select from rdq.attempt where outcome = 'SUCCEEDED' or error_type = 'SNOOZED'"
+        wait_until(lambda: db.execute(done).rowcount >= 3)
 
     names = {"connection": db, "dsn": database, "serve": serve, "report_is_ready": bool}
     exec(module + typed + producer + transactional + poll + embedded + lifespan, names)
@@ -84,7 +84,7 @@ def test_the_guide_to_handlers_runs(database: str, db: Connection) -> None:
         assert client.app_state["runner"].error is None
     assert db.execute("select id from ledger").fetchall() == [(42,)]
     polls = "select status, attempt_count from rdq.tasks where handler = 'poll' order by status"
-    assert db.execute(polls).fetchall() == [("PENDING", 0), ("SUCCEEDED", 1)]
+    assert db.execute(polls).fetchall() == [("PENDING", 0)]
     refunds = "select payload from rdq.task where handler = 'refund'"
     assert db.execute(refunds).fetchall() == [(b'{"order":42,"amount":"19.90"}',)]
 

@@ -15,8 +15,19 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from opentelemetry.trace import SpanKind, StatusCode
 
-from rdq_runner import Task, guard, otel, submit, submit_async, submit_many, submit_many_async
+from rdq_runner import (
+    Snooze,
+    Task,
+    guard,
+    otel,
+    submit,
+    submit_async,
+    submit_many,
+    submit_many_async,
+)
 from rdq_runner.producers import tracing
+from rdq_runner.tasks.attempts import attempt as run_attempt
+from rdq_runner.testing import make_task
 from rdq_runner.text.extras import install_command
 from tests.runner.callbacks.receivers import Receiver, answer
 from tests.runner.ordeals import registered
@@ -199,3 +210,14 @@ def test_only_tracing_needs_opentelemetry_and_says_how_to_get_it() -> None:
     )
     result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
     assert result.stderr.endswith(f"{install_command('otel')}\n")
+
+
+def test_a_snooze_is_no_error_of_its_span() -> None:
+    def act(task: Task) -> None:
+        raise Snooze(1, "secret")
+
+    otel.instrument(handlers := registered(act))
+    run_attempt(handlers.registration("act"), make_task(""))
+    [span] = spans("process q")
+    assert (span.status.is_ok, span.attributes["rdq.snoozed"]) == (True, True)
+    assert "secret" not in span.to_json()

@@ -33,7 +33,9 @@ _RESET = "reset role; reset all; close all; select pg_advisory_unlock_all()"
 
 
 class KeptDatabase:
-    def __init__(self, pool: Pool) -> None:
+    def __init__(self, pool: Pool, setup: str = "") -> None:
+        """:param setup: SQL for each new database, whose changes the tests then share."""
+        self._setup = setup
         self._pool, self._stack = pool, ExitStack()
         self._dsn = ""
         self._sessions: list[Connection] = []
@@ -67,6 +69,7 @@ class KeptDatabase:
         self._keeper = self._new_session()
         # The rows of earlier tests would call a vacuum, whose locks a later test would meet.
         pages.stop_autovacuum(self._keeper)
+        self._keeper.execute(self._setup.encode())
         self._catalogue = self._keeper.execute(_CATALOGUE).fetchall()
 
     def _new_session(self) -> Connection:

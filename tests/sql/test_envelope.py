@@ -18,7 +18,7 @@ SCHEMA = json.loads((ROOT / "docs/reference/envelope.schema.json").read_bytes())
 FIXTURES = {
     path.stem: json.loads(path.read_bytes()) for path in (ROOT / "sdks/fixtures").glob("*.json")
 }
-OPTIONAL = {("withdrawn",), ("edited",), ("origin",)}
+OPTIONAL = {("withdrawn",), ("edited",), ("origin",), ("saved",)}
 Path = tuple[str | int, ...]
 
 
@@ -60,8 +60,9 @@ def test_the_fixtures_are_valid_and_have_exactly_the_keys_of_the_schema() -> Non
     for fixture in FIXTURES.values():
         Draft202012Validator(SCHEMA).validate(fixture)
     found = {key for name in FIXTURES.keys() - {"future"} for key in keys(FIXTURES[name], SCHEMA)}
-    # Only an import reads this key, so the SDKs, which share the fixtures, have no field for it.
-    assert found | {("withdrawn",)} == dict(described(SCHEMA)).keys()
+    # Only an import reads these keys, so the SDKs, which share the fixtures, have no such fields.
+    for_imports = {("withdrawn",), ("checkpoint",), ("result",), ("saved",)}
+    assert found | for_imports == dict(described(SCHEMA)).keys()
 
 
 def test_the_database_returns_every_fixture(db: Connection, database: str) -> None:
@@ -81,6 +82,15 @@ def test_the_database_returns_every_fixture(db: Connection, database: str) -> No
             db.execute("select set_config('role', %s, true)", [inspector])
             found["redacted"] = read(db, "redacted")
     assert found == {name: FIXTURES[name] for name in FIXTURES.keys() - {"future"}}
+
+
+def test_saved_values_come_back_as_the_schema_describes_them(db: Connection) -> None:
+    about = {"saved_at": FIXTURES["dead"]["dead"]["dead_at"], "attempt_no": 1, "problem": None}
+    saved = {"checkpoint": about, "result": about | {"problem": "it is no JSON"}}
+    envelope = FIXTURES["dead"] | {"checkpoint": {"after": None}, "saved": saved}
+    Draft202012Validator(SCHEMA).validate(envelope)
+    store(db, envelope)
+    assert read(db, "dead") == envelope
 
 
 def test_neither_unknown_keys_nor_new_columns_change_an_envelope(db: Connection) -> None:

@@ -27,6 +27,7 @@ BEYOND_THE_SCHEMA = (
     "Expected `int.*got `float`|^Invalid base64",
     # PostgreSQL cannot store NUL, however deep in a JSON value it is.
     "^a value cannot be stored|NUL character|unsupported Unicode escape",
+    r"^the checkpoint cannot be saved: it has \\u0000",
     # RFC 3339 allows offsets from UTC up to 23:59, PostgreSQL up to 15:59.
     "^time zone displacement out of range",
 )

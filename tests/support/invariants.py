@@ -155,6 +155,10 @@ select 'the mark of a withdrawal has outlived its task', w.task_id
 from rdq.withdrawal w
 where w.life is not null and not exists (select from rdq.task t where t.id = w.task_id)
 union all
+select 'a saved value has outlived its task', s.task_id
+from rdq.saved_value s
+where not exists (select from rdq.task t where t.id = s.task_id)
+union all
 select 'a redrive has lost count of what it sent', r.run_id
 from rdq.run r
 where r.verb = 'redrive' and r.done <> r.succeeded + r.died + r.cancelled

@@ -7,10 +7,11 @@ from google.protobuf.message_factory import GetMessageClass
 from google.rpc.error_details_pb2 import ErrorInfo
 from grpc_status import rpc_status
 
-from rdq_server.grpc.messages import SERVICE
+from rdq_server.grpc.messages import SERVICE, WORKER_SERVICE
 from tests.support.commands import ROOT
 from tests.support.waiting import LONGEST_SECONDS
 
+METHODS = {**SERVICE.methods_by_name, **WORKER_SERVICE.methods_by_name}
 LISTEN = ("--grpc-listen", "127.0.0.1:0")
 PATH = {"PATH": f"{os.environ['PATH']}{os.pathsep}{ROOT}/build/grpcurl/bin"}
 
@@ -23,10 +24,10 @@ class Stub:
         self.metadata = [("authorization", f"Bearer {token}")] if token else []
 
     def begin(self, name, data=None, metadata=(), **fields):
-        method = SERVICE.methods_by_name[name]
+        method = METHODS[name]
         data = data or GetMessageClass(method.input_type)(**fields).SerializeToString()
         read = GetMessageClass(method.output_type).FromString
-        path, stub = f"/{SERVICE.full_name}/{name}", self.channel
+        path, stub = f"/{method.containing_service.full_name}/{name}", self.channel
         call = (
             stub.unary_stream(path, None, read)
             if method.server_streaming

@@ -104,6 +104,8 @@ COMMANDS = """
     dlq redrive <edited> --patch '{"order":1}' --reason why --yes
     task cancel <edited> --reason why
     dlq revert <edited> --yes
+    task checkpoint <purged> --set 61
+    task checkpoint <purged>
     dlq purge <purged> --reason why --yes
     lane redrive ledger a --yes
     task cancel <head>

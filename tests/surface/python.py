@@ -17,6 +17,7 @@ MODULES = (
     "rdq_runner.alembic",
     "rdq_runner.django",
     "rdq_runner.otel",
+    "rdq_runner.sentry",
     "rdq_runner.testing",
     "rdq_server",
 )
@@ -97,6 +98,8 @@ def _class(name, cls):
 
 def _parameters(name, function):
     parameters = [p for p in inspect.signature(function).parameters.values() if p.name != "self"]
+    # A private field of a dataclass is a keyword of its constructor too.
+    parameters = [p for p in parameters if p.kind is not p.KEYWORD_ONLY or p.name[0] != "_"]
     for place, parameter in enumerate(parameters, 1):
         subject = f"{name}({parameter.name})"
         if parameter.kind is parameter.VAR_KEYWORD and typing.get_args(parameter.annotation):

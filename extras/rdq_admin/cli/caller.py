@@ -20,6 +20,8 @@ class Caller:
     :param add_handlers: adds the caller's own handlers to those of ``--handlers``.
     :param is_test: the caller is an application's test. It reaches only `dsn` and what its own
         arguments name, because variables and the configuration file name the real databases.
+    :param loader: a ``module:function`` that takes the value of ``--handlers`` in a new process,
+        and returns those handlers with the caller's own.
     """
 
     owns_process: bool = False
@@ -27,6 +29,7 @@ class Caller:
     program: str = "rdq-runner"
     add_handlers: Callable[[Handlers], object] | None = None
     is_test: bool = False
+    loader: str | None = None
 
     def renewable(self, dsn: str) -> str:
         """Return the caller's connection string if this is its text, and otherwise `dsn`."""

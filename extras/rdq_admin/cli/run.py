@@ -245,6 +245,7 @@ def run(
             if greenlets.is_patched_late():
                 raise refusal(HandlersError(greenlets.TOO_LATE)) from error
             raise
+        _apply_log_options(context, log_level)
         cluster = chosen(dsn, all_nodes, nodes)
         is_default = context.get_parameter_source("poll_interval") is ParameterSource.DEFAULT
         if cluster and not nodes and is_default:
@@ -283,15 +284,37 @@ def import_handlers(source: str | None) -> Handlers:
     return handlers
 
 
+def _apply_log_options(context: click.Context, log_level: logs.LogLevel) -> None:
+    """Apply the log options that were given to an application's own logging, or say why not."""
+
+    def is_given(name: str) -> bool:
+        return context.get_parameter_source(name) is not ParameterSource.DEFAULT
+
+    def note(text: str) -> None:
+        click.echo(f"Note: {text}; configure the logger {logs.LOGGER.name!r} there.", err=True)
+
+    receivers = logs.receivers()
+    if is_given("log_level"):
+        logs.LOGGER.setLevel(log_level.upper())
+        logs.LOGGER.disabled = False  # dictConfig disables the loggers that it does not name
+        if all(each.level > logs.LOGGER.level for each in receivers):
+            note(f"no log handler of your application takes --log-level {log_level}")
+    if is_given("log_format") and not any(isinstance(each, logs.Lines) for each in receivers):
+        note("--log-format does not apply, because your application has set up logging")
+
+
 @contextmanager
 def _process_restored() -> Iterator[None]:
     """Give a caller that goes on its module path and its logging back after the block."""
     root = logging.getLogger()
     path, level, before = [*sys.path], root.level, [*root.handlers]
+    own_level, was_disabled = logs.LOGGER.level, logs.LOGGER.disabled
     try:
         yield
     finally:
         sys.path[:] = path
+        logs.LOGGER.setLevel(own_level)
+        logs.LOGGER.disabled = was_disabled
         for handler in [*root.handlers]:
             if isinstance(handler, logs.Lines) and handler not in before:
                 root.removeHandler(handler)

@@ -44,6 +44,9 @@ _UNFINISHED: Final = """
 select queue from rdq.queue_stats
 where queue = any (%s) and due + scheduled + in_flight + dead > 0"""
 
+_CAN_SAVE: Final = "select 1 where to_regclass('rdq.saved_value') is not null"
+_HAS_SAVED: Final = "select 1 from rdq.saved_value limit 1"
+
 _INTAKES: Final = "select queue from rdq.source where queue = any (%s) order by queue"
 
 # They may be secrets, so the doctor cannot compare them.
@@ -130,6 +133,9 @@ class _Drain:
             its_queues = queues if name == self.source else coming
             rows = db.execute("select rdq._drain_obstacles(%s, %s)", [self.source, its_queues])
             problems += [f"{name}: {problem}" for (problem,) in rows]
+        older = [name for name, db in self.nodes.items() if not db.execute(_CAN_SAVE).rowcount]
+        if self.source not in older and self.old.execute(_HAS_SAVED).rowcount:
+            problems += [f"{name} would drop checkpoints: upgrade its rdq" for name in older]
         if self.front and not keep_shards:
             problems += obstacles_to_moving_shards(self.front, self.source)
         if problems:

@@ -1,8 +1,9 @@
 """The statements that are more than one call: they read views, join, or choose columns."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Final
+from datetime import datetime
+from typing import Any, Final
 from uuid import UUID
 
 from rdq_admin.operations.statements import Arguments, Statement, json_object, query, select
@@ -123,6 +124,15 @@ def task(task_id: UUID) -> Statement:
     return Statement(f"select * from {rows} where task_id = %(id)s", {"id": task_id}, "task")
 
 
+def envelope(task_id: UUID) -> Statement:
+    """Return a task's ``envelope``, and its saved values apart as text, with all their digits."""
+    columns = (
+        "envelope - 'checkpoint' - 'result' as envelope,"
+        " (envelope -> 'checkpoint')::text as checkpoint, (envelope -> 'result')::text as result"
+    )
+    return select(f"{columns} from ", "envelope", {"task_id": task_id})
+
+
 def why_through_why_waiting(task_id: UUID) -> Statement:
     """Return the rows of ``rdq.why`` to a role that may only execute ``rdq.why_waiting``."""
     text = (
@@ -161,6 +171,26 @@ def lane_tasks(queue: str, lane: str, max_rows: int, after: str | None) -> State
     page = select("t.*, a.*, r.*, w.page from ", "lane_tasks", arguments)
     task = "lateral (select * from rdq.tasks where task_id = w.task_id limit 1) t"
     return replace(page, text=f"{page.text} w, {task}, rdq.attempt_limit(w.task_id) a, {_ATTEMPT}")
+
+
+def snoozing(tasks: Sequence[Mapping[str, Any]], now: datetime) -> Statement | None:
+    """Return those of these rows of ``rdq.tasks`` that a snooze has delayed or ended, and why.
+
+    There is no statement if that can be true of none of them.
+    """
+    ids = [
+        task["task_id"]
+        for task in tasks
+        if (task["next_attempt_at"] or now) > now
+        or task["dead_reason"] in ("EXHAUSTED", "DEADLINE")
+    ]
+    # Through rdq.tasks, so that a task that has just been deleted is no error.
+    text = (
+        "select t.task_id, h.message as reason from rdq.tasks t, rdq.history(t.task_id, 1) h"
+        " where t.task_id = any (%(ids)s) and h.life = t.redrive_count"
+        " and h.outcome = 'RELEASED' and h.error_type = 'SNOOZED'"
+    )
+    return Statement(text, {"ids": ids}) if ids else None
 
 
 def attempts(task_id: UUID, max_rows: int, after: int | None) -> Statement:

@@ -4,6 +4,7 @@ from starlette.routing import BaseRoute, Route
 
 from rdq_server.api import (
     archive,
+    checkpoints,
     claims,
     dead_letters,
     erasure,
@@ -28,6 +29,7 @@ MODULES = (
     submit,
     claims,
     reports,
+    checkpoints,
     tasks,
     retries,
     dead_letters,

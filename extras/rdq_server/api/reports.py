@@ -18,7 +18,7 @@ from rdq_server.core.reports import (
     ReportList,
     unless_stale,
 )
-from rdq_server.core.shapes import Input, Seconds
+from rdq_server.core.shapes import Input, Seconds, Text
 
 T = TypeVar("T")
 
@@ -45,6 +45,13 @@ class Release(Completion):
 
     reason: str | None = None
     delay: Seconds | None = None
+
+
+class Snooze(Completion):
+    """The parameters of `rdq.snooze`. `reason` says what the task waits for."""
+
+    delay: reports.Delay
+    reason: Text | None = None
 
 
 class Reports(Input):
@@ -95,6 +102,17 @@ async def release(call: Call, task_id: UUID, body: Release) -> Reported:
     """
     held = Held(task_id, body.claim_token)
     return unless_stale(await reports.release(call, held, body.reason, body.delay))
+
+
+@route("POST", "/tasks/{task_id}/snooze", {200: Reported}, errors=[409])
+async def snooze(call: Call, task_id: UUID, body: Snooze) -> Reported:
+    """End an attempt that has to wait, and make the task due after `delay`. This is no failure.
+
+    The task is `DEAD` if it has snoozed too often, or would wait beyond its deadline. If the claim
+    has ended already, the answer is a 409 with the present `task_status`.
+    """
+    held = Held(task_id, body.claim_token)
+    return unless_stale(await reports.snooze(call, held, body.reason, body.delay))
 
 
 @route("POST", "/reports", {200: AllReported})

@@ -22,6 +22,7 @@ _COMMANDS: Final = {
     "cause_notes": "dlq notes",
     "cause_standing": "dlq standing",
     "causes": "causes",
+    "checkpoint": "task checkpoint <task_id>",
     "code_versions": "dlq versions <queue>",
     "dead_letter_trends": "dlq trends",
     "dlq_groups": "dlq groups",

@@ -1,4 +1,4 @@
-"""A stack and the beginnings of payloads, for a page that lists the tasks of one cause.
+"""A stack, the beginnings of payloads, and snoozes, for a page that lists tasks.
 
 The statements go through ``rdq.tasks``, so a task that has just been purged is no error.
 """
@@ -6,8 +6,10 @@ The statements go through ``rdq.tasks``, so a task that has just been purged is 
 from typing import Final
 from uuid import UUID
 
+from rdq_admin.operations import queries
 from rdq_admin.operations.parsing.payloads import unframed
 from rdq_admin.operations.statements import Statement
+from rdq_admin.operations.wording.snoozes import label
 from rdq_server.console.page import Page, unless_slow
 from rdq_server.core.database import Row
 
@@ -34,6 +36,13 @@ async def payloads(page: Page, tasks: list[Row]) -> dict[UUID, str]:
     ids = [task["task_id"] for task in tasks if page.may("inspector", task["queue"])]
     rows = ids and await unless_slow(page.rows(Statement(_PAYLOADS, {"task_ids": ids})))
     return {row["task_id"]: _line(row) for row in rows or ()}
+
+
+async def snoozes(page: Page, tasks: list[Row]) -> dict[UUID, str]:
+    """Return one line for each task that a snooze has delayed or ended."""
+    statement = queries.snoozing(tasks, page.now)
+    rows = await unless_slow(page.rows_if_callable(statement)) if statement else None
+    return {row["task_id"]: label(row["reason"]) for row in rows or ()}
 
 
 def _line(row: Row) -> str:

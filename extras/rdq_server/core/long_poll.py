@@ -66,9 +66,17 @@ class LongPoll:
     """One claim: `find` tasks, and then `deliver` them.
 
     :param departure: done when the worker has left.
+    :param most_bytes: of all payloads together, unless there is only one.
     """
 
-    def __init__(self, client: Client, asked: Claim, departure: asyncio.Future[None]) -> None:
+    def __init__(
+        self,
+        client: Client,
+        asked: Claim,
+        departure: asyncio.Future[None],
+        most_bytes: int = MOST_PAYLOAD_BYTES,
+    ) -> None:
+        self._most_bytes = most_bytes
         self._client, self._asked, self._departure = client, asked, departure
         self._workers, self._wakeups = client.runtime.workers, client.runtime.wakeups
         client.database = self._workers.database
@@ -247,7 +255,7 @@ class LongPoll:
             not_after=self._workers.clock.after(GRACE_SECONDS),
             spare=interval(asked.spare),
             request_id=self._request_id,
-            max_bytes=MOST_PAYLOAD_BYTES,
+            max_bytes=self._most_bytes,
         )
 
     def _keep(self, rows: list[Row]) -> None:

@@ -10,10 +10,11 @@ from msgspec import Meta, Raw, Struct, field
 from psycopg.types.json import Jsonb
 
 from rdq_admin.operations import statements
+from rdq_admin.operations.statements import Statement
 from rdq_server.core import errors, repeats
 from rdq_server.core.client import Client
 from rdq_server.core.database import Row
-from rdq_server.core.shapes import Input, Name, Seconds, Time, interval, shaped
+from rdq_server.core.shapes import Input, Name, Seconds, Time, arguments, interval, shaped
 
 # A runner counts as alive for 30 seconds, which must cover this and the longest wait of a claim.
 SEEN_SECONDS: Final = 3.0
@@ -22,6 +23,7 @@ _VERSION: Final = version("rdq-runner")
 
 Label = Annotated[str, Meta(min_length=1, max_length=240)]
 Lease = Annotated[float, Meta(ge=0.1, le=30 * 86400, description="In seconds.")]
+Delay = Annotated[float, Meta(le=365 * 86400, description="In seconds; below 0 counts as 0.")]
 Queues = Annotated[list[Name], Meta(min_length=1, max_length=1000)]
 ErrorClass = Literal["TRANSIENT", "PERMANENT", "AMBIGUOUS"]
 
@@ -97,10 +99,31 @@ async def release(client: Client, held: Held, reason: str | None, delay: float |
     """Hand a task back without a result."""
     released, [row] = await client.run(
         statements.call("release", **_pairs([held]), reason=reason, delay=interval(delay)),
-        # A worker may not read tasks, but a report with nobody's token returns the status.
-        statements.query("report", **columns([Report(held.task_id, UUID(int=0))])),
+        _status(held),
     )
     return ended(client, [held], [row | {"stale": not released}])[0]
+
+
+async def snooze(client: Client, held: Held, reason: str | None, delay: float) -> Reported:
+    """End an attempt without a result, and make its task due later."""
+    given = arguments(held) | {"delay": interval(max(delay, 0)), "reason": reason}
+    row = await as_holder(client, held, statements.query("snooze", **given))
+    return ended(client, [held], [row | {"task_id": held.task_id}])[0]
+
+
+async def as_holder(client: Client, held: Held, statement: Statement) -> Row:
+    """Call an optional function of the worker protocol. A lost claim is refused like its report."""
+    try:
+        return await client.row(statement)
+    except errors.Error as error:
+        if error.code == "RD004":
+            unless_stale(shaped(Reported, await client.row(_status(held))))
+        if error.lacks_function:
+            # Not `Unavailable`, which a worker would repeat for ever.
+            detail = f"your role may not execute rdq.{statement.name}, or the schema lacks it"
+            hint = "Fail this attempt. An admin must grant the function, or run rdq-runner migrate."
+            raise errors.Forbidden(detail, hint, code=error.code) from None
+        raise
 
 
 async def heartbeat(client: Client, asked: Heartbeats) -> list[Renewed]:
@@ -155,6 +178,11 @@ def ended(client: Client, claims: Iterable[Held], rows: Sequence[Row]) -> list[R
             client.runtime.wakeups.announce("rdq_due", queue)
     workers.stale.inc(sum(row["stale"] for row in rows))
     return [shaped(Reported, row) for row in rows]
+
+
+def _status(held: Held) -> Statement:
+    # A worker may not read tasks, but a report with nobody's token returns the status.
+    return statements.query("report", **columns([Report(held.task_id, UUID(int=0))]))
 
 
 def _pairs(claims: Sequence[Held]) -> dict[str, object]:

@@ -25,6 +25,7 @@ def _load() -> Any:
 
 
 SERVICE: Final = _load().services_by_name["TaskService"]
+WORKER_SERVICE: Final = SERVICE.file.services_by_name["WorkerService"]
 
 _NAMES: Final = {"page_size": "max_rows", "page_token": "after"}
 
@@ -91,6 +92,15 @@ async def _value(message: Any, field: Any, value: Any) -> object:
 def seconds(duration: str) -> float:
     """Read a duration of `fields`."""
     return float(duration.removesuffix("s"))
+
+
+def failure(given: Fields) -> Fields:
+    """Give the `fields` of a Failure the names and units of REST."""
+    if "error_class" in given:
+        given["class"] = given.pop("error_class")
+    if "retry_after" in given:
+        given["retry_after"] = seconds(given["retry_after"])
+    return given
 
 
 def checked(shape: type[S], given: Fields) -> S:

@@ -1,5 +1,6 @@
 """The methods of rdq.v1.TaskService. Each translates its request for a function of the core."""
 
+import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from contextlib import aclosing
 from typing import Any, Final
@@ -10,6 +11,7 @@ from msgspec import Raw, structs
 
 from rdq_server.core import (
     causes,
+    checkpoints,
     dead_letters,
     errors,
     exact_json,
@@ -24,20 +26,19 @@ from rdq_server.core.client import Client
 from rdq_server.core.large_json import give_way
 from rdq_server.core.runtime import Runtime
 from rdq_server.core.shapes import Input, Listing, Name, Reason, S
-from rdq_server.grpc.messages import Fields, checked, fields, flat, invalid, seconds
+from rdq_server.grpc.messages import Fields, checked, failure, fields, flat, invalid
 
 
 class Call(Client):
     """A call with a bearer token in its metadata."""
-
-    has_ended = False
-    """Its client has left, or its deadline has passed."""
 
     def __init__(self, runtime: Runtime, metadata: list[tuple[str, str]], host: str) -> None:
         given = [value for name, value in metadata if name == "authorization"]
         is_bearer = len(given) == 1 and given[0][:7].lower() == "bearer "
         super().__init__(runtime, given[0][7:].strip() if is_bearer else "", host)
         self.metadata = dict(metadata)
+        self.departure: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        """Done when its client has left, or its deadline has passed."""
 
     def key(self, request: Any) -> str | None:
         """Return the idempotency key of a request."""
@@ -81,6 +82,17 @@ async def _submit_many(call: Call, request: Any) -> object:
 
 async def _get_task(call: Call, request: Any) -> object:
     return await tasks.details(call, _id("task_id", request))
+
+
+async def _get_checkpoint(call: Call, request: Any) -> object:
+    return await checkpoints.show(call, _id("task_id", request))
+
+
+async def _set_checkpoint(call: Call, request: Any) -> object:
+    task_id, given = await _with_id("task_id", request)
+    given.pop("checkpoint", None)
+    await checkpoints.replace(call, task_id, request.checkpoint, checked(checkpoints.Change, given))
+    return {}
 
 
 async def _list_dead_letters(call: Call, request: Any) -> object:
@@ -189,6 +201,8 @@ METHODS: Final[Mapping[str, Method]] = {
     "Submit": _submit,
     "SubmitMany": _submit_many,
     "GetTask": _get_task,
+    "GetCheckpoint": _get_checkpoint,
+    "SetCheckpoint": _set_checkpoint,
     "ListDeadLetters": _list_dead_letters,
     "Redrive": _redrive,
     "RedriveWhere": _redrive_where,
@@ -250,19 +264,12 @@ def _task(message: Any) -> submit.Task:
     given = fields(message)
     given.pop("payload", None)
     if "error" in given:
-        given["error"] = _failure(given["error"])
+        error = failure(given["error"])
+        given["error"] = {name: Raw(exact_json.encode(value)) for name, value in error.items()}
     task = structs.asdict(checked(submit.NewTask, given))
     submit.check_task_id(task["task_id"])
     del task["payload_base64"]
     return task | {"payload": message.payload}
-
-
-def _failure(given: Fields) -> dict[str, Raw]:
-    if "error_class" in given:
-        given["class"] = given.pop("error_class")
-    if "retry_after" in given:
-        given["retry_after"] = seconds(given["retry_after"])
-    return {name: Raw(exact_json.encode(value)) for name, value in given.items()}
 
 
 def _result(submitted: submit.Submitted) -> Fields:

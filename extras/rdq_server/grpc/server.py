@@ -19,10 +19,12 @@ from rdq_runner.text.logs import log
 from rdq_server.core import errors, memory
 from rdq_server.core.database import MOST_WAITING
 from rdq_server.core.runtime import Runtime
-from rdq_server.grpc import messages, statuses
+from rdq_server.grpc import messages, statuses, workers
 from rdq_server.grpc.methods import METHODS, STREAMS, Call
 
 HEALTH_SECONDS: Final = 2.0
+_SERVICES: Final = {each.full_name: each for each in (messages.SERVICE, messages.WORKER_SERVICE)}
+_METHODS: Final = {**METHODS, **workers.METHODS}
 # After the last call, for responses that are still on their way.
 _FLUSH_SECONDS: Final = 1.0
 # A request's size is known only once it is in memory, so a connection sends only so many at once.
@@ -69,15 +71,15 @@ class Server:
             False: grpc.stream_unary_rpc_method_handler,
             True: grpc.stream_stream_rpc_method_handler,
         }
-        handlers = {
-            method.name: kinds[method.server_streaming](partial(self._handle, method))
-            for method in messages.SERVICE.methods
-        }
-        name = messages.SERVICE.full_name
-        server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(name, handlers)])
+        for name, service in _SERVICES.items():
+            handlers = {
+                method.name: kinds[_writes(method)](partial(self._handle, method))
+                for method in service.methods
+            }
+            server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(name, handlers)])
         self._health = health.aio.HealthServicer()
         health_pb2_grpc.add_HealthServicer_to_server(self._health, server)
-        names = name, health.SERVICE_NAME, reflection.SERVICE_NAME
+        names = *_SERVICES, health.SERVICE_NAME, reflection.SERVICE_NAME
         reflection.enable_server_reflection(names, server)
         try:
             if self._credentials:
@@ -115,7 +117,7 @@ class Server:
         if is_ready != self._is_ready:  # each `set` is sent to all who watch
             self._is_ready = is_ready
             states = health_pb2.HealthCheckResponse
-            for name in ("", messages.SERVICE.full_name):
+            for name in ("", *_SERVICES):
                 await self._health.set(name, states.SERVING if is_ready else states.NOT_SERVING)
 
     async def _handle(self, method: Any, _requests: object, context: Any) -> bytes | None:
@@ -129,12 +131,12 @@ class Server:
             answer = await asyncio.shield(work)
         except asyncio.CancelledError:
             # grpcio frees the call when its handler ends; to use `context` then is a segfault.
-            call.has_ended = True
+            call.departure.set_result(None)
             await asyncio.wait([work])
             raise
         if not isinstance(answer, bytes):
             await context.abort(answer.code, answer.details, answer.trailing_metadata)
-        return None if method.server_streaming else bytes(answer)
+        return None if _writes(method) else bytes(answer)
 
     async def _recorded(self, method: Any, call: Call, context: Any) -> Any:
         """Return a response or a status, and record the call in the log and the metrics."""
@@ -185,7 +187,10 @@ class Server:
             if method.server_streaming:
                 await self._stream(method, call, request, context)
                 return b""
-            result = await METHODS[method.name](call, request)
+            if method.name == workers.CLAIM.name:
+                await workers.claim(call, request, context.write)
+                return b""
+            result = await _METHODS[method.name](call, request)
         return messages.serialized(method.output_type, result)
 
     async def _stream(self, method: Any, call: Call, request: Any, context: Any) -> None:
@@ -193,10 +198,18 @@ class Server:
         with self._runtime.open_streams.opening(call.token), suppress(grpc.aio.BaseError):
             async with aclosing(STREAMS[method.name](call, request)) as looks:
                 async for seen in looks:
-                    if call.has_ended:
+                    if call.departure.done():
                         break
                     if seen != last:
                         await context.write(messages.serialized(method.output_type, last := seen))
                 else:
                     return
         raise statuses.Cancelled("the call has ended")
+
+
+def _writes(method: Any) -> bool:
+    """Whether a method writes its responses itself. A claim does, to learn if its tasks have left.
+
+    On the wire, a stream of one message is the same as a single response.
+    """
+    return bool(method.server_streaming or method.name == workers.CLAIM.name)

@@ -1,5 +1,6 @@
 // Package rdqtest helps to test code that submits or handles tasks. To run handlers against a
-// database, use [rdq.Worker.RunUntilIdle]; to see the class and type of an error, [rdq.Describe].
+// database, use [rdq.Worker.RunUntilIdle]; to see the class and type of an error, [rdq.Describe];
+// and to know a snooze, [rdq.Snoozed].
 package rdqtest
 
 import (
@@ -13,10 +14,12 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"rdq"
+	"rdq/internal/testhook"
 )
 
 // NewTask returns a task in its first attempt, with which a test calls a handler without a
-// database. Its CompleteTx does nothing.
+// database. Its CompleteTx does nothing, and its checkpoint is kept in memory: call the handler with
+// the same task again to see it resume.
 func NewTask[T any](payload T) *rdq.Task[T] {
 	id := pgtype.UUID{Valid: true}
 	rand.Read(id.Bytes[:])
@@ -24,6 +27,7 @@ func NewTask[T any](payload T) *rdq.Task[T] {
 	if named, ok := any(payload).(rdq.Payload); ok {
 		info.Handler, info.ContentType = named.Kind(), "application/json"
 	}
+	testhook.KeepCheckpointInMemory(&info)
 	return &rdq.Task[T]{TaskInfo: info, Payload: payload}
 }
 

@@ -5,6 +5,7 @@ import { newId, warnOfWrongId } from "./ids.js";
 import { checkName } from "./names.js";
 import { StorePatience } from "./patience.js";
 import { belongsToAttempt, isRunning, lineage } from "./running.js";
+import { snoozeIn } from "./snooze.js";
 import { store } from "./store.js";
 import type { TaskType } from "./task.js";
 import { type OptionNames, warnOfUnknown } from "./warnings.js";
@@ -42,7 +43,7 @@ export interface SubmitOptions {
   headers?: Readonly<Record<string, string>> | undefined;
   /**
    * The failure that made you submit this work. It is recorded as attempt 1, and does not use up the budget. On a pool,
-   * the submit then waits out a short outage, as a guard does.
+   * the submit then waits out a short outage, as a guard does. A `SnoozeError` only delays the task.
    */
   error?: unknown;
 }
@@ -107,6 +108,8 @@ cross join rdq.hand_over_many($3::text, handlers, payloads, content_types, case 
 order by h.ordinality`;
 
 const NO_TRANSACTION = "25P01";
+/** This error tells `rdq.hand_over` to store no failure. */
+const SNOOZED = { class: "SNOOZED" };
 
 /**
  * Submits tasks. Every method rejects with an `RdqError` if rdq refuses the call.
@@ -173,6 +176,8 @@ export class Rdq {
    * Does some work now, and submits it with its error only if it fails. If this resolves, the work is done or stored, and
    * a consumer may acknowledge its message. Derive the `id` from the message, so that a redelivery makes no second task.
    *
+   * If the work throws a `SnoozeError`, the task has that delay and no failure.
+   *
    * In a transaction, the work runs in a savepoint, so a failure undoes its writes and leaves the transaction usable. Run
    * one guard at a time there, and acknowledge after your commit.
    *
@@ -216,7 +221,9 @@ export class Rdq {
       }
       if (!failure) return undefined;
       if (!belongsToAttempt(type, Buffer.from(task.payload, "base64"), { id, lane })) {
-        task.options.error = { ...describeFailure(failure.error), unless_running: true };
+        const snooze = snoozeIn(failure.error);
+        if (snooze) task.options.delay = Math.max(task.options.delay ?? 0, snooze.delayMs / 1000);
+        task.options.error = { ...(snooze ? SNOOZED : describeFailure(failure.error)), unless_running: true };
         const isCallersConnection = hasSavepoint || isClient(this.#db);
         submitted = await (isCallersConnection
           ? this.#submit(this.#db, type, task)
@@ -253,7 +260,8 @@ export class Rdq {
 
   /** Submits tasks, each once. Only failed calls wait, and only on a pool: an adapter may be in a transaction. */
   async #storeAll(tasks: Encoded[], send: (db: Queryable) => Promise<Submitted[]>): Promise<Submitted[]> {
-    if (!isPool(this.#db) || !tasks.some(({ options }) => options.error)) return send(this.#db);
+    if (!isPool(this.#db) || !tasks.some(({ options, hasSnoozed }) => options.error ?? hasSnoozed))
+      return send(this.#db);
     for (const { options } of tasks) options.task_id ??= newId();
     let answers: Submitted[] = [];
     const submit = async (db: Queryable) =>
@@ -290,7 +298,10 @@ export class Rdq {
       if (!Number.isFinite(Number(options[name] ?? 0))) throw new RangeError(`${name} is ${String(options[name])}`);
     }
     const bytes = type.encode(payload);
+    const snooze = snoozeIn(options.error);
+    const delayMs = snooze ? Math.max(snooze.delayMs, options.delayMs ?? 0) : options.delayMs;
     return {
+      hasSnoozed: snooze && true,
       payload: Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("base64"),
       contentType: options.contentType ?? type.contentType,
       options: {
@@ -298,12 +309,12 @@ export class Rdq {
         dedupe_key: options.dedupeKey,
         lane: options.lane,
         run_at: options.runAt && new Date(options.runAt),
-        delay: options.delayMs === undefined ? undefined : options.delayMs / 1000,
+        delay: delayMs === undefined ? undefined : delayMs / 1000,
         give_up_at: options.giveUpAt && new Date(options.giveUpAt),
         max_attempts: options.maxAttempts,
         handler_version: options.handlerVersion,
         headers: Object.keys(headers).length ? headers : undefined,
-        error: options.error === undefined ? undefined : describeFailure(options.error),
+        error: options.error === undefined || snooze ? undefined : describeFailure(options.error),
       },
     };
   }
@@ -318,5 +329,6 @@ function after(next: Submitted, earlier: Submitted | undefined): Submitted {
 interface Encoded {
   payload: string;
   contentType: string;
-  options: { error: unknown; [name: string]: unknown };
+  hasSnoozed: true | undefined;
+  options: { error: unknown; delay: number | undefined; [name: string]: unknown };
 }

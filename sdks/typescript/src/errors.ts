@@ -72,6 +72,36 @@ export class AmbiguousError extends TaskError {
   readonly errorClass = "AMBIGUOUS";
 }
 
+const LONGEST_SNOOZE_MS = 365 * 86_400_000;
+
+/**
+ * Ends the attempt without a failure, and makes the same task due after a delay. It spends no attempt. But a task
+ * becomes a dead letter if it snoozes past its deadline, or more than 1,000 times.
+ *
+ * @example
+ * if (!report.isReady) throw new SnoozeError(30_000, "the report is not ready");
+ */
+export class SnoozeError extends Error {
+  static {
+    this.prototype.name = "SnoozeError";
+    brand(this, "SnoozeError");
+  }
+  /** How long the task waits. A negative delay has become zero. */
+  readonly delayMs: number;
+
+  /**
+   * @param reason what the task waits for. The history shows it to every viewer of the queue.
+   * @throws RangeError if the delay is no number, or longer than 365 days
+   */
+  constructor(delayMs: number, reason?: string) {
+    if (!Number.isFinite(delayMs) || delayMs > LONGEST_SNOOZE_MS) {
+      throw new RangeError("the delay of a snooze must be a number of milliseconds, and at most 365 days");
+    }
+    super(reason);
+    this.delayMs = Math.max(delayMs, 0);
+  }
+}
+
 /** The headers of `fetch`, or an object of them, as `node:http` and most clients have it. */
 export type HttpHeaders = Iterable<readonly [string, unknown]> | Readonly<Record<string, unknown>>;
 

@@ -35,7 +35,7 @@ export interface ErrorLike {
 
 /** The database cuts texts to their limits. This only bounds what is sent to it. */
 const MOST_CHARACTERS = 131_072;
-const MOST_CAUSES = 100;
+export const MOST_CAUSES = 100;
 const MOST_SIBLINGS = 10;
 const MOST_LINKS = 10_000;
 const LONGEST_WAIT_SECONDS = 1e9;
@@ -102,11 +102,11 @@ export function causes(thrown: unknown): ErrorLike[] {
   return chain;
 }
 
-function isErrorLike(value: unknown): value is ErrorLike {
+export function isErrorLike(value: unknown): value is ErrorLike {
   return typeof value === "object" && value !== null && "message" in value && typeof value.message === "string";
 }
 
-function members(error: ErrorLike): unknown[] {
+export function members(error: ErrorLike): unknown[] {
   // Validators have `errors` too, which are no causes.
   return (error instanceof AggregateError || error.name === "AggregateError") && Array.isArray(error.errors)
     ? error.errors
@@ -182,7 +182,7 @@ function stackOf(error: ErrorLike): string {
 }
 
 /** PostgreSQL refuses NUL and unpaired surrogates. A stack ends with its root cause, so the middle of a long text goes. */
-function storable(text: string): string {
+export function storable(text: string): string {
   const half = MOST_CHARACTERS / 2;
   const short = text.length > MOST_CHARACTERS ? `${text.slice(0, half)}\n...\n${text.slice(-half)}` : text;
   return short.toWellFormed().replaceAll("\0", "\uFFFD");

@@ -1,3 +1,4 @@
+export { loadCheckpoint, saveCheckpoint } from "./checkpoint.js";
 export { Rdq } from "./client.js";
 export type { NewTask, RdqOptions, SubmitOptions, Submitted } from "./client.js";
 export type { Queryable } from "./database.js";
@@ -9,10 +10,12 @@ export {
   HttpError,
   PermanentError,
   RdqError,
+  SnoozeError,
   TaskError,
   TransientError,
 } from "./errors.js";
 export type { ErrorClass, HttpHeaders, RdqErrorReason, TaskErrorOptions } from "./errors.js";
+export { snoozeIn } from "./snooze.js";
 export { defineBytesTask, defineTask } from "./task.js";
 export type { Handler, Middleware, Task, TaskContext, TaskType, TransactionalHandler } from "./task.js";
 export type { Logger, Metrics, WorkerOptions } from "./worker/settings.js";

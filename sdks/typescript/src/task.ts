@@ -28,7 +28,7 @@ export function defineTask<T>(queue: string, handler: string, parse?: (json: unk
     queue,
     handler,
     contentType: "application/json",
-    encode: writeJson,
+    encode: (payload) => writeJson(payload),
     decode: (bytes) => (parse ? parse(readJson(bytes)) : (readJson(bytes) as T)),
   };
 }
@@ -71,7 +71,10 @@ export interface Task<T> {
   readonly giveUpAt: Date | null;
 }
 
-/** What a handler can ask of its worker. Both signals abort with a `CancelledError`. */
+/**
+ * What a handler can ask of its worker, also through `loadCheckpoint` and `saveCheckpoint`. Both signals abort with a
+ * `CancelledError`.
+ */
 export interface TaskContext {
   /**
    * Aborts when the result no longer counts: the lease is lost, an operator has cancelled the task, the timeout has

@@ -1,6 +1,7 @@
 // For tests that call a handler without a database. With one, use Worker.runUntilIdle.
 
 import { randomUUID } from "node:crypto";
+import { CHECKPOINT, type CheckpointStore } from "./checkpoint.js";
 import type { Task, TaskContext, TaskType } from "./task.js";
 
 /** Makes a task in its first attempt. The payload is encoded and decoded, so that a `Date` in JSON becomes a string. */
@@ -27,7 +28,19 @@ export function testTask<T>(
   };
 }
 
-/** Makes a context that completes nothing, and is cancelled only by the signal that you give it. */
+/**
+ * Makes a context that completes nothing, and is cancelled only by the signal that you give it. It keeps a checkpoint in
+ * memory, so call the handler with the same context again to see it resume.
+ */
 export function testContext(signal: AbortSignal = new AbortController().signal): TaskContext {
-  return { signal, stopping: signal, complete: () => Promise.resolve() };
+  let saved = "null";
+  const store: CheckpointStore = {
+    load: () => Promise.resolve(saved),
+    save(json) {
+      saved = json;
+      return Promise.resolve();
+    },
+  };
+  const context = { signal, stopping: signal, complete: () => Promise.resolve(), [CHECKPOINT]: store };
+  return context;
 }

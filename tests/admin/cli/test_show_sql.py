@@ -80,6 +80,7 @@ CALLS: dict[str, tuple[list[str], int]] = {
     "task search": (["o'hara"], 0),
     "task show": (["{live}"], 0),
     "task why": (["{live}"], 0),
+    "task checkpoint": (["{dead}", "--set", '"o\'hara"', "--reason", "why"], 0),
     "task settle": (["{presumed}", "FAILED"], 0),
     "task cancel": (["{live}", "--reason", "why"], 0),
     "erase": (["--id", "{dead}", "--yes"], 0),

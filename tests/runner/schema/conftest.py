@@ -1,25 +1,14 @@
 import shutil
 from contextlib import closing
-from functools import cache
 from uuid import uuid4
 
 import pytest
 from psycopg.conninfo import make_conninfo
 
 from rdq_runner.schema import schema_files
-from tests.runner.schema.releases import PACKAGES, Release
 from tests.runner.schema.templates import Templates, drop_public
 from tests.runner.schema.ways import dump
 from tools.template import TEMPLATE, acting_as_owner, clone, drop
-
-
-@pytest.fixture(scope="session")
-def release_of(tmp_path_factory):
-    @cache
-    def unpack(commit):
-        return Release.unpack(commit, tmp_path_factory.mktemp("release"), *PACKAGES)
-
-    return unpack
 
 
 @pytest.fixture(scope="module")

@@ -1,6 +1,7 @@
 """The hooks that run after the report."""
 
 import sys
+from contextvars import ContextVar
 from threading import Event
 
 import pytest
@@ -70,6 +71,27 @@ def test_a_slow_hook_holds_up_claims_but_no_report(rdq, monkeypatch, caplog):
         wait_until(lambda: runner._schedule._held_up)
         go.set()
         wait_until(lambda: seen == ids)
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_each_hook_gets_a_copy_of_the_context_of_its_own_attempt(rdq, is_async):
+    handlers, seen, user = Handlers(), [], ContextVar("user", default=None)
+
+    def sign_in(task):
+        if task.text != "nobody":
+            user.set(task.text)
+        work(task)
+
+    async def sign_in_async(task):
+        sign_in(task)
+
+    handlers.after(lambda *_: user.set("another hook"))
+    handlers.handler("h")(sign_in_async if is_async else sign_in)
+    handlers.after(lambda *_: seen.append(user.get()))
+    for payload in ("good", "bad", "nobody"):
+        rdq.submit("q", "h", payload)
+        rdq.run_one(handlers)
+    assert seen == ["good", "bad", None]
 
 
 def test_a_hook_that_could_not_be_called_is_refused():

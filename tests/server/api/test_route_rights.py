@@ -33,7 +33,7 @@ INCLUDED_IN = {
 }
 GUARDED = [name for name, route in ROUTES.items() if not route.public]
 LOOKS = [name for name, route in ROUTES.items() if route.method == "GET"] + ["search_by_post"]
-READS = [*LOOKS, "preview_run"]
+READS = [*LOOKS, "preview_run", "load_checkpoint"]
 WRITES = [name for name in ROUTES if name not in READS]
 # For these, a queue or a task that is not there is an empty list, a stale claim or unknown.
 LENIENT = {"list_lanes", "list_audit", "report", "heartbeat", "erase"}
@@ -87,7 +87,7 @@ def contents(site: Site) -> list[object]:
         "cause_note",
         "audit",
     )
-    tables += ("recovery_cause",)
+    tables += ("recovery_cause", "saved_value")
     digest = "select sum(hashtext(t::text)) from rdq.{} t"
     return [site.value(digest.format(table)) for table in tables]
 
@@ -139,7 +139,7 @@ def test_a_capability_in_one_queue_does_not_count_in_another_that_one_sees(
     role = site.role("admin", queues=["own-*"])
     site.value("select rdq.grant_access(%s, 'viewer')", role)
     client, before = api.client(token=site.token(role)), contents(site)
-    for route in {*WRITES, "get_payload"} - LENIENT:
+    for route in {*WRITES, "get_payload", "get_checkpoint"} - LENIENT:
         assert told(foreign.ask(client, route))[0] in (403, 404), route
     problem(foreign.ask(client, "get_payload"), 403)
     assert foreign.ask(client, "search").json()["items"] == []

@@ -149,6 +149,8 @@ def test_every_method_needs_a_valid_token_and_its_right(stub, site, api):
         "Submit": ({"queue": queue, "task": TASK}, "PERMISSION_DENIED RD007"),
         "SubmitMany": ({"queue": queue, "tasks": [TASK]}, "PERMISSION_DENIED RD007"),
         "GetTask": ({"task_id": task_id}, "NOT_FOUND RD003"),
+        "GetCheckpoint": ({"task_id": task_id}, "NOT_FOUND RD003"),
+        "SetCheckpoint": ({"task_id": task_id, "checkpoint": "1"}, "NOT_FOUND RD003"),
         "ListDeadLetters": (where, "NOT_FOUND RD001"),
         "Redrive": ({"task_id": task_id}, "NOT_FOUND RD003"),
         "RedriveWhere": (where, "PERMISSION_DENIED RD007"),

@@ -8,10 +8,10 @@ from uuid import UUID
 import psycopg
 from psycopg.types.json import Jsonb
 
+from proof.outages.clock import Clock
 from tests.sql.emptying import empty_tables
 from tests.sql.model.model import Window
 from tests.support.invariants import SEARCH_AS_RDQ
-from tests.support.passing import let_pass
 
 PUT_BACK = timedelta(minutes=1)
 """For so long claims put a task back here. Half a second would end between any two calls."""
@@ -29,7 +29,8 @@ select
       where a.task_id = t.task_id
       order by a.attempt_no
     ), '{}'
-  ) as attempts
+  ) as attempts,
+  (select s.value from rdq.saved_value s where s.task_id = t.task_id and s.kind = 'checkpoint')
 from rdq.tasks t
 """
 
@@ -49,6 +50,7 @@ class Seen(NamedTuple):
     dead_reason: str | None
     lane: str | None
     attempts: Sequence[Sequence[str | None]]
+    checkpoint: object
 
 
 class Claim(NamedTuple):
@@ -59,7 +61,7 @@ class Claim(NamedTuple):
 
 
 class Database:
-    """A session that owns everything in its database."""
+    """A session that owns everything in a database with a simulated clock."""
 
     def __init__(self, connection: psycopg.Connection[Any]) -> None:
         self.connection = connection
@@ -98,11 +100,12 @@ class Database:
         self.connection.execute(source.replace("'500 ms'", f"'{PUT_BACK}'"))
 
     def begin(self) -> None:
-        """Forget everything, and roll the dice as the last time."""
-        self.connection.execute("select setseed(0.5)")
+        """Forget everything, and set the clock back, from which ids and jitter follow."""
         self.connection.execute(SEARCH_AS_RDQ)
+        self.connection.execute("set timezone = 'UTC'")
         empty_tables(self.connection)
+        self._clock = Clock(self.connection)
 
-    def shift(self, by: timedelta) -> None:
-        """Let time pass: everything that is stored was so much earlier."""
-        let_pass(self.connection, by)
+    def skip(self, by: timedelta) -> None:
+        """Let time pass."""
+        self._clock.skip_to(self._clock.now + by.total_seconds())

@@ -10,7 +10,7 @@ from psycopg.types.json import Jsonb
 from tests.sql.model.model import BURST, DAY, Window
 from tests.sql.model.operators import Operators
 from tests.sql.model.producers import QUEUE, Producers
-from tests.sql.model.workers import Workers
+from tests.sql.model.resuming import Resuming
 from tests.sql.model.world import MINUTE, PICK, QUEUES
 
 LANE = st.sampled_from(["a", "a", "slow"])
@@ -28,7 +28,7 @@ SET_LANE = "select rdq.set_lane(%s, %s, %s)"
 READY = "select d.task_id from rdq.due d, rdq.why_waiting(d.task_id) w where w.cause = 'ready'"
 
 
-class Lanes(Producers, Workers, Operators):
+class Lanes(Producers, Resuming, Operators):
     lanes = ("a", "slow", "a", None)
 
     @initialize(orders=st.lists(st.fixed_dictionaries(FLOW), min_size=2, max_size=2))

@@ -91,6 +91,7 @@ class Attempt:
     outcome: str
     error_class: str | None = None
     submitted: bool = False
+    snoozed: bool = False
     token: UUID | None = None
     late: str | None = None
 
@@ -147,6 +148,7 @@ class Task:
     """The life in which it was withdrawn. No submit joins it then, and it is not retried."""
     status: str = "PENDING"
     life: int = 0
+    checkpoint: object = None
     attempts: list[Attempt] = field(default_factory=list)
     due: Window | None = None
     token: UUID | None = None
@@ -201,7 +203,7 @@ class Task:
 
     def surplus(self, settings: Settings) -> int:
         """Count the releases that were not given back."""
-        releases = sum(a.outcome == "RELEASED" for a in self.of_this_life())
+        releases = sum(a.outcome == "RELEASED" and not a.snoozed for a in self.of_this_life())
         return max(releases - settings.max_releases, 0)
 
     def spent(self, settings: Settings) -> int:
@@ -248,7 +250,7 @@ class Task:
         rung = {"RELEASED": self.surplus(settings), "LEASE_EXPIRED": self.vanished()}.get(
             attempt.outcome, self.rungs()
         )
-        due = now.widened(*settings.delay(rung)) if rung else now
+        due = now.widened(*settings.delay(rung)) if rung and not attempt.snoozed else now
         due = due.or_later(not_before)
         if reason := self._used_up(attempt, settings):
             self.bury(reason, now)
@@ -267,6 +269,8 @@ class Task:
         ]
 
     def _used_up(self, attempt: Attempt, settings: Settings) -> str | None:
+        if attempt.snoozed:
+            return None  # no example is long enough for the limit on snoozes
         budget = self.budget(settings)
         if attempt.error_class == "PERMANENT":
             return "PERMANENT"
@@ -469,17 +473,5 @@ class Model:
             if lane.refilled and lane.period:
                 yield from (lane.refilled.high - n * lane.period for n in range(BURST))
 
-    def shift(self, by: timedelta, then: datetime) -> None:
-        """Let so much time pass that it is as late as `then` would have been."""
-        self.places = {
-            token: replace(place, expires=place.expires + -by)
-            for token, place in self.places.items()
-            if place.expires.high > then
-        }
-        for task in self.tasks.values():
-            for name in ("due", "give_up", "expires", "ended"):
-                if window := getattr(task, name):
-                    setattr(task, name, window + -by)
-        for lane in self.lanes.values():
-            lane.paused_until = lane.paused_until and lane.paused_until + -by
-            lane.refilled = lane.refilled and lane.refilled + -by
+    def expire_places(self, now: datetime) -> None:
+        self.places = {token: p for token, p in self.places.items() if p.expires.high > now}

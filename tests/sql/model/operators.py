@@ -173,9 +173,9 @@ class Operators(World):
             sent = self.send_back(self.pending(matching), queue, now)
             assert len(sent) <= canary
             self.model.redrives.append({t.id: t.life for t in matching if t not in sent})
-            # If no task can get a deadline there is no canary, and the first is skipped at once.
-            hopeless = bool(matching) and all(task.without_span for task in matching)
-            skipped = int(hopeless and not self.model.queues[queue].paused)
+            # If no task can get a deadline there is no canary, and all are skipped at once.
+            hopeless = all(task.without_span for task in matching)
+            skipped = len(matching) if hopeless and not self.model.queues[queue].paused else 0
             # The search for a canary also skips each letter that it meets whose key is held.
             rest = [task for task in matching if canary and task not in sent]
             duplicates = sum(self.model.is_duplicate(task, queue, now) for task in rest)

@@ -290,8 +290,6 @@ class Workers(World):
         assert counts[4] is None
         # Where the walks over tickets are short, as here, it leaves that out.
         self.database.rows("select rdq._raise_low_water(%s, worth => '0')", list(QUEUES))
-        # How often it rolled the dice depends on the time that those walks took.
-        self.database.rows("select setseed(%s)", 1 / (1 + len(self.claims)))
         seen = self.database.seen()
         redriven = [
             task

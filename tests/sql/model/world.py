@@ -76,6 +76,7 @@ class World(RuleBasedStateMachine):
         """Check a task, and take over the moments that the database chose."""
         assert (seen.status, seen.dead_reason) == (task.status, task.dead_reason), task
         assert (seen.redrive_count, seen.lane) == (task.life, task.lane)
+        assert seen.checkpoint == task.checkpoint, task
         spent = task.spent(self.model.settings(task))
         assert seen.attempt_count == spent + (task.status == "IN_FLIGHT"), task
         assert [(a.life, a.outcome, a.error_class, a.late) for a in task.attempts] == [
@@ -176,17 +177,16 @@ class World(RuleBasedStateMachine):
     def pass_time(self, by: timedelta) -> None:
         """Let time pass: so much, or a little more.
 
-        More where something would happen within seconds from then: before the next call in one
-        run and after it in another, and no run could be repeated. What a call schedules is now, or
-        at least a quarter of a minute away.
+        More where something would happen within seconds from then. Each statement takes a
+        millisecond, and the model could not say whether it happens before a call or after it.
+        What a call schedules is now, or at least a quarter of a minute away.
         """
         then = self.database.now() + by
         for moment in sorted(self.model.moments()):
             if then - QUIET_BEFORE < moment < then + QUIET_AFTER:
                 then = moment + QUIET_BEFORE
-        by = then - self.database.now()
-        self.database.shift(by)
-        self.model.shift(by, then)
+        self.database.skip(then - self.database.now())
+        self.model.expire_places(then)
 
 
 def asked_for(failure: Mapping[str, Any], now: Window, settings: Settings) -> Window | None:

@@ -48,6 +48,10 @@ class Caller:
         yield self._measure("claim", claim, batch)
         held = self._held()
         yield self._measure("heartbeat", "select * from rdq.heartbeat(%s, %s)", *held)
+        each = "from unnest(%s::uuid[], %s::uuid[]) held (id, token)"
+        yield self._measure("save", f"select rdq.save_checkpoint(id, token, '1') {each}", *held)
+        yield self._measure("load", f"select rdq.load_checkpoint(id, token) {each}", *held)
+        yield self._measure("checkpoint", f"select rdq.checkpoint(id) {each}", *held)
         failures = [e and Jsonb(e) for e in (ENDINGS * batch)[:batch]]
         report = "select * from rdq.report(%s, %s, %s::jsonb[])"
         yield self._measure("report", report, *held, failures)
@@ -58,6 +62,10 @@ class Caller:
         # These tasks have deadlines. It takes none of them, but has read them all.
         yield self.claim_ahead(batch)._replace(rows=batch)
         yield self._measure("third claim", claim, batch)
+        snooze = "select * from rdq.snooze_many(%s, %s, array_fill(interval '0', array[%s]))"
+        held = self._held()
+        yield self._measure("snooze", snooze, *held, len(held[0]))
+        yield self._measure("fourth claim", claim, batch)
         ids, _ = self._held()
         self._connection.execute(
             "update rdq.lease set expires_at = clock_timestamp() where task_id = any (%s)", [ids]

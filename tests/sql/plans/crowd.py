@@ -10,7 +10,7 @@ import psycopg
 from tests.support import pages
 from tests.support.waiting import FULL
 
-TABLES = ("task", "due", "lease", "dead", "attempt", "dedupe", "run", "queue")
+TABLES = ("task", "due", "lease", "dead", "attempt", "dedupe", "run", "saved_value", "queue")
 EACH = 1_000_000 if FULL else 200_000
 
 _QUEUE = """
@@ -56,6 +56,9 @@ insert into rdq.lease
 select id, gen_random_uuid(), 'q', 0, deadline, 'worker', null, at, at + interval '1 day', 1, false
 from member
 where place = 'leased';
+
+insert into rdq.saved_value (task_id, kind, value, saved_at)
+select id, 'checkpoint', to_jsonb(n), at from member where place = 'leased';
 
 drop table member;
 """

@@ -73,6 +73,7 @@ def measure(warmed: Caller, connect: Connect, db: psycopg.Connection[Any]) -> di
         rows = {cost.call: cost.rows for cost in day}
         for call in ("claim", "heartbeat", "report", "late report", "release", "reclaim"):
             assert rows[call] == BATCH, (call, rows)
+        assert rows["save"] == rows["load"] == rows["checkpoint"] == rows["snooze"] == BATCH
         assert rows["dlq_list"] == 100
     for status in ("PENDING", "IN_FLIGHT", "DEAD"):
         with pages.counted(db) as touched:

@@ -215,6 +215,18 @@ class Session:
     def release(self, claims: Sequence[Claim]) -> set[UUID]:
         return {row[0] for row in self.rows("select rdq.release(%s, %s)", *_arrays(claims))}
 
+    def snooze(self, claims: Sequence[Claim], delay: str = "0") -> list[tuple[str, bool]]:
+        """Return for each task its state, and `stale`."""
+        query = "select status, stale from rdq.snooze_many(%s, %s, %s::interval[])"
+        return self.rows(query, *_arrays(claims), [delay] * len(claims))
+
+    def save(self, claim: Claim, checkpoint: object) -> None:
+        query = "select rdq.save_checkpoint(%s, %s, %s)"
+        self.execute(query, claim.task_id, claim.claim_token, Jsonb(checkpoint))
+
+    def load(self, claim: Claim) -> Any:
+        return self.value("select rdq.load_checkpoint(%s, %s)", claim.task_id, claim.claim_token)
+
     def heartbeat(self, claims: Sequence[Claim]) -> set[UUID]:
         return {row[0] for row in self.rows("select rdq.heartbeat(%s, %s)", *_arrays(claims))}
 
@@ -241,6 +253,9 @@ class Session:
     def redrive(self, task_id: UUID) -> str:
         """Return the state that the task is in now."""
         return str(self.value("select status from rdq.redrive(%s)", task_id))
+
+    def set_checkpoint(self, task_id: UUID, checkpoint: object) -> None:
+        self.execute("select rdq.set_checkpoint(%s, %s)", task_id, Jsonb(checkpoint))
 
     def purge(self, task_id: UUID) -> None:
         self.execute("select rdq.purge(%s)", task_id)

@@ -116,6 +116,7 @@ def work(session: Session, crowd: Crowd, random: Random) -> None:
     third = len(claims) // 3
     session.report(claims[:third])
     session.release(claims[third : third + 3])
+    session.snooze(claims[third + 2 : third + 4])
     rest = claims[third + 3 : -2] + random.sample(crowd.claims, min(len(crowd.claims), 5))
     classes = random.choices(
         ["TRANSIENT", "PERMANENT", "AMBIGUOUS"], weights=[2, 2, 1], k=len(rest)
@@ -126,6 +127,9 @@ def work(session: Session, crowd: Crowd, random: Random) -> None:
 def beat(session: Session, crowd: Crowd, random: Random) -> None:
     session.heartbeat(crowd.claims)
     session.report(crowd.claims[:2])
+    for claim in crowd.claims[-2:]:
+        with suppress_refusals():
+            session.save(claim, 1)
 
 
 def sweep(session: Session, crowd: Crowd, random: Random) -> None:

@@ -25,6 +25,7 @@ CALLS: Mapping[str, Call] = {
     "report": lambda session, claims: session.report(claims),
     "report of failures": lambda session, claims: session.report(claims, [FAILURE] * len(claims)),
     "release": lambda session, claims: session.release(claims),
+    "snooze": lambda session, claims: session.snooze(claims),
     "complete": lambda session, claims: session.complete(claims[0]),
     "reclaim": lambda session, claims: session.reclaim(len(claims)),
     "claim of expired": lambda session, claims: session.claim(len(claims)),

@@ -320,3 +320,14 @@ def purges(session: Session) -> int:
 def nothing_is_left(session: Session) -> bool:
     tables = ("task", "attempt", "due", "lease", "dead", "dedupe")
     return not any(session.value(f"select count(*) from rdq.{table}") for table in tables)
+
+
+def test_a_purge_under_an_old_snapshot_leaves_no_checkpoint_behind(
+    first: Session, second: Session
+) -> None:
+    [letter] = dead_letters(first, 1)
+    with refused("40001"), first.transaction():
+        first.execute("set transaction isolation level repeatable read")
+        assert first.status(letter) == "DEAD"
+        second.execute("select rdq.set_checkpoint(%s, '1')", letter)
+        first.purge(letter)

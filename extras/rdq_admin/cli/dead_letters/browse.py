@@ -17,15 +17,18 @@ from rdq_admin.cli.exits import CommandError
 from rdq_admin.cli.failing_runners import mention_failing_runners
 from rdq_admin.cli.flags import filter_options
 from rdq_admin.cli.on_demand import OnDemand
+from rdq_admin.cli.operate import checkpoints
 from rdq_admin.cli.options import after_option, limit_option
+from rdq_admin.cli.output.json_text import Verbatim
 from rdq_admin.cli.output.results import Output
 from rdq_admin.cli.runs.previews import show_contents
 from rdq_admin.cli.session import CommandSession, Row
 from rdq_admin.cli.sources import mention_way_back
 from rdq_admin.cli.typed import Word, duration
+from rdq_admin.operations import queries
 from rdq_admin.operations.parsing.payloads import unframed
 from rdq_admin.operations.statements import Arguments, filtered
-from rdq_admin.operations.wording import origins, stacks
+from rdq_admin.operations.wording import origins, snoozes, stacks
 from rdq_admin.operations.wording.answers import answer, blame, extra_attempt, is_resent
 from rdq_runner.text.terminal import visible
 
@@ -215,11 +218,14 @@ def _show(session: CommandSession, output: Output, task_id: UUID, payload: bool)
         envelope = without_history(session, task_id)
         if pairs := origins.described(session.call("origin_of", task_id=task_id)):
             envelope["at_broker"] = "\n".join(visible(f"{name}: {value}") for name, value in pairs)
+        envelope |= checkpoints.described(session, output, task_id)
         _describe(envelope, last_attempts(session, task_id), output, session.now)
         why.mention(session, task_id)
         mention_way_back(session, task_id)
     else:
-        output.record(session.call("envelope", task_id=task_id), session.now)
+        row = session.row(queries.envelope(task_id))
+        saved = {name: Verbatim(row[name]) for name in ("checkpoint", "result") if row[name]}
+        output.record(row["envelope"] | saved, session.now)
 
 
 @command(dlq, "history")
@@ -227,7 +233,8 @@ def _show(session: CommandSession, output: Output, task_id: UUID, payload: bool)
 def _history(session: CommandSession, output: Output, task_id: UUID) -> None:
     """List every attempt of a task, oldest first.
 
-    With --wide, it also shows the stack traces.
+    Snoozes that follow each other share one row. With --wide, it lists each of them, and also
+    shows the stack traces.
 
     \b
     Example:
@@ -235,12 +242,16 @@ def _history(session: CommandSession, output: Output, task_id: UUID) -> None:
     """
     rows = session.query("history", task_id=task_id)
     if output.is_table:
+        rows = [*map(snoozes.named, rows)] if output.wide else snoozes.folded(rows)
         for row in rows:
             row["message"] = blame(row["detail"]) or row["message"] or _presumption(row)
             if is_resent(row["detail"]):
                 row["message"] = f"(sent twice) {row['message'] or ''}".rstrip()
             if extra := extra_attempt(row["detail"]):
                 row["message"] = f"({extra}) {row['message'] or ''}"
+            if row.get("times", 1) > 1:
+                since = f"{row['times']} times, from attempt {row['first_no']}"
+                row["message"] = f"({since}) {row['message'] or ''}"
     output.table(rows, HISTORY_COLUMNS, session.now)
 
 
@@ -317,7 +328,15 @@ def _describe(envelope: Row, attempts: list[Row], output: Output, now: datetime)
     ended = [attempt for attempt in attempts if attempt["outcome"] != "RELEASED"]
     last = ended[-1] if ended else {}
     shown = dict.fromkeys(_SHOWN_FIRST) | envelope | (envelope["dead"] or {})
-    if last and shown["reason"] != "UNROUTABLE":
+    has_snoozed = bool(attempts) and snoozes.is_snooze(attempts[-1])
+    died_waiting = has_snoozed and shown["error_type"] == snoozes.SNOOZED
+    if has_snoozed and not died_waiting:
+        shown["snoozed"] = snoozes.summary(attempts[-1])
+    if last and (died_waiting or (has_snoozed and not envelope["dead"])):
+        # That failure is not why it waits or has died, but the stack below belongs to it.
+        error = filter(None, [last["error_type"] or last["outcome"], last["message"]])
+        shown["last_failure"] = ": ".join([f"attempt {last['attempt_no']}", *error])
+    elif last and shown["reason"] != "UNROUTABLE":
         # A task that waits has no dead letter, and a dead letter only the start of the message.
         shown |= {name: last[name] for name in ("error_class", "message")}
         shown["error_type"] = last["error_type"] or shown["error_type"]
@@ -328,7 +347,7 @@ def _describe(envelope: Row, attempts: list[Row], output: Output, now: datetime)
         shown["answer"] = said
     if why := blame(last.get("detail")):
         shown["blame"] = why
-    if extra := extra_attempt(last.get("detail")):
+    if not died_waiting and (extra := extra_attempt(last.get("detail"))):
         shown["last_attempt"] = extra
         if dead := envelope["dead"]:
             shown["died_of"] = ": ".join(filter(None, [dead["error_type"], dead["message"]]))

@@ -23,6 +23,7 @@ from rdq_admin.cli.dead_letters.redrive_options import (
     target_options,
 )
 from rdq_admin.cli.exits import CommandError, Exit
+from rdq_admin.cli.operate.checkpoints import warn_of_edit
 from rdq_admin.cli.options import Confirmation, confirmation_options, task_id_argument
 from rdq_admin.cli.output.results import Output
 from rdq_admin.cli.output.tables import console
@@ -222,6 +223,8 @@ class _DeadLetter:
         else:
             self.content.print_diff(new, err=not confirmation.dry_run)
             mention_way_back(session, self.task_id)
+        if "payload" in changed:
+            warn_of_edit(session, self.task_id)
         if confirmation.dry_run:
             return Exit.WOULD_CHANGE
         if not confirmation.ask(

@@ -8,6 +8,7 @@ from rdq_admin.cli.command import command
 from rdq_admin.cli.dead_letters.redrive_options import TARGET, Edit, edit_options
 from rdq_admin.cli.exits import Exit
 from rdq_admin.cli.help_sections import OF_RUNS
+from rdq_admin.cli.operate.checkpoints import warn_of_edit
 from rdq_admin.cli.options import optional_task_id
 from rdq_admin.cli.output.results import Output
 from rdq_admin.cli.runs import released
@@ -67,6 +68,8 @@ def redrive_dead_letters(
     if edit:
         edit = edit.checked(session.call("envelope", task_id=task_id, brief=True)["content_type"])
     arguments |= edit.arguments(session)
+    if any(arguments.get(name) is not None for name in ("payload", "patch")):
+        warn_of_edit(session, task_id)
     row = session.row(query("redrive", task_id=task_id, **arguments, if_life=if_life))
     output.record({"task_id": task_id, **row}, session.now)
     if output.is_table:

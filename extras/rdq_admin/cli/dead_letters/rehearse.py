@@ -20,20 +20,23 @@ from rdq_admin.cli.development import screen
 from rdq_admin.cli.exits import CommandError, Exit
 from rdq_admin.cli.options import task_id_argument
 from rdq_admin.cli.run import import_handlers
-from rdq_admin.cli.session import Row, connected
+from rdq_admin.cli.session import CommandSession, Row, connected
 from rdq_admin.cli.sources import mention_way_back
+from rdq_admin.operations.statements import Statement
 from rdq_runner.database import conninfo
 from rdq_runner.tasks import hooks
 from rdq_runner.tasks.attempts import failure_of
 from rdq_runner.tasks.calls import call, call_async
-from rdq_runner.tasks.outcomes import leaves
+from rdq_runner.tasks.outcomes import leaves, snooze_in
 from rdq_runner.tasks.registration import Registration
-from rdq_runner.tasks.task import Task
+from rdq_runner.tasks.saved_values import IN_TRANSACTION, MemoryStore, RefusingStore, Store
+from rdq_runner.tasks.task import Task, set_store
 from rdq_runner.text.terminal import visible
 
 # Finds what a commit would refuse. If the handler has ended the transaction with SQL of its own,
 # the savepoint fails.
 _AS_IF_COMMITTED: Final = "savepoint rehearsed; set constraints all immediate"
+_CHECKPOINT: Final = "select checkpoint::text, redacted from rdq.checkpoint(%(task_id)s)"
 
 
 @click.command("run")
@@ -54,7 +57,7 @@ def rehearse(task_id: UUID, handlers: str | None, debug: bool, dsn: str) -> None
 
     No memory limit applies. A transactional handler connects with your DSN, and its deferred
     constraints are checked before the rollback. You need the capability inspector and an unredacted
-    payload.
+    payload. The handler reads the task's checkpoint, and what it saves is not stored.
 
     \b
     Example:
@@ -66,6 +69,7 @@ def rehearse(task_id: UUID, handlers: str | None, debug: bool, dsn: str) -> None
     try:
         with connected(dsn, actor=None, show_sql=False, needs="inspector") as session:
             task = _task(without_history(session, task_id), last_attempts(session, task_id))
+            set_store(task, _copy_of_checkpoint(session, task))
             mention_way_back(session, task_id)
         status = _rehearse(_handler(handlers, task), task, dsn, debug=debug)
     except KeyboardInterrupt:
@@ -93,6 +97,25 @@ def _task(envelope: Row, attempts: list[Row]) -> Task:
     )
 
 
+def _copy_of_checkpoint(session: CommandSession, task: Task) -> Store:
+    """Return a store in memory that begins with the task's checkpoint."""
+    try:
+        rows = session.rows(Statement(_CHECKPOINT, {"task_id": task.id}))
+    except (psycopg.errors.InsufficientPrivilege, psycopg.errors.UndefinedFunction):
+        # A handler that has no use for a checkpoint still runs.
+        return RefusingStore("your role cannot call rdq.checkpoint: grant execute on it")
+    store = MemoryStore()
+    for row in rows:
+        if row["redacted"]:
+            raise CommandError(
+                f"queue {task.queue!r} hides this task's checkpoint from your role, so the handler"
+                " would repeat its work; nothing was run"
+            )
+        store.checkpoint = row["checkpoint"]
+        _say("The task has a checkpoint, which stays: a redrive repeats what you run here.")
+    return store
+
+
 def _handler(source: str | None, task: Task) -> Registration:
     handlers = import_handlers(source)
     if task.handler not in handlers:
@@ -107,6 +130,8 @@ def _rehearse(handler: Registration, task: Task, dsn: str, *, debug: bool) -> Ex
     undone = ", and its transaction is rolled back" if handler.transactional else ""
     _say(f"Running {task.queue}/{task.handler} here. Nothing is recorded{undone}.")
     _say("Everything else that the handler does is real, such as requests and mails.", "yellow")
+    if handler.transactional:
+        set_store(task, IN_TRANSACTION)
     try:
         if handler.is_async:
             asyncio.run(_run_async(handler, task, dsn))
@@ -115,6 +140,11 @@ def _rehearse(handler: Registration, task: Task, dsn: str, *, debug: bool) -> Ex
     except (KeyboardInterrupt, CommandError):
         raise
     except BaseException as error:
+        if snoozed := snooze_in(error):
+            why = f" ({snoozed.reason})" if snoozed.reason else ""
+            _say(f"The handler snoozed for {snoozed.delay:g} s{why}, so its work is not done.")
+            _say("The task is still a dead letter. After a redrive, it would wait and run again.")
+            return Exit.DONE
         failure = failure_of(error, handler)
         screen.stack(failure.stack or failure.message, err=True)
         judge = "the HTTP status" if failure.is_answer else "the rules of the queue"

@@ -3,6 +3,7 @@
 import _thread
 import logging
 import os
+import pkgutil
 import signal
 import sys
 import time
@@ -26,7 +27,10 @@ def main(parent: str, source: str, *queues: str) -> NoReturn:
     # gevent's patch_all() fails beside a thread that `threading` knows of.
     _thread.start_new_thread(_end_with, (int(parent),))
     try:
-        handlers = load(source) if source else Handlers()
+        if loader := os.environ.get("_RDQ_LOADER"):  # see Caller.loader
+            handlers = pkgutil.resolve_name(loader)(source)
+        else:
+            handlers = load(source) if source else Handlers()
         if greenlets.is_patched_late():
             # Nobody else can start this process with the patch first, as the runner needs it.
             patched = ["-m", "gevent.monkey", "--module", "rdq_admin.cli.development.child"]
@@ -42,7 +46,7 @@ def main(parent: str, source: str, *queues: str) -> NoReturn:
             allow_destinations=LOOPBACK,
             log_errors=True,
         )
-        screen.prompt(list(handlers), queues)
+        screen.prompt(list(handlers), queues, os.environ.get("_RDQ_PROGRAM", "rdq-runner"))
         runner.run()
     except Exception as error:
         screen.crash(error)

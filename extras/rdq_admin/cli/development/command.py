@@ -16,6 +16,7 @@ from typing import Final
 import click
 import psycopg
 
+from rdq_admin.cli.caller import Caller
 from rdq_admin.cli.configuration.options import connection_options, option
 from rdq_admin.cli.development import screen
 from rdq_admin.cli.exits import refusal
@@ -134,6 +135,14 @@ def _runner(dsn: str, arguments: Sequence[str]) -> Iterator[subprocess.Popen[byt
     module = "rdq_admin.cli.development.child"
     command = [sys.executable, "-u", "-m", module, str(os.getpid()), *arguments]
     variables = {**os.environ, "RDQ_DSN": conninfo.current(dsn)}
+    caller = click.get_current_context().ensure_object(Caller)
+    if caller.loader:
+        variables |= {
+            "_RDQ_LOADER": caller.loader,
+            "_RDQ_PROGRAM": caller.program,
+            # manage.py may be in another folder, or have added to the path.
+            "PYTHONPATH": os.pathsep.join(map(str, sys.path)),
+        }
     with subprocess.Popen(command, env=variables) as process:
         try:
             yield process

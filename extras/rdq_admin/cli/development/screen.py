@@ -11,10 +11,12 @@ import click
 
 from rdq_admin.operations.wording.stacks import without_runner
 from rdq_runner.handlers import HandlersError
-from rdq_runner.text.logs import LOGGER
+from rdq_runner.text.logs import LOGGER, LogThrottle
 from rdq_runner.text.terminal import visible
 
 _INDENT: Final = "  "
+# A task that polls quickly is shown only this often, or it would push failures off the screen.
+_SNOOZE_SECONDS: Final = 5.0
 
 
 def note(text: str, colour: str | None = None) -> None:
@@ -23,14 +25,14 @@ def note(text: str, colour: str | None = None) -> None:
     click.echo(f"{moment} {click.style(visible(text), fg=colour)}")
 
 
-def prompt(handlers: Sequence[str], queues: Sequence[str]) -> None:
+def prompt(handlers: Sequence[str], queues: Sequence[str], program: str = "rdq-runner") -> None:
     """Show which handlers are loaded, and commands that can be pasted."""
     handler, queue = next(iter(handlers), "handler"), next(iter(queues), "default")
     note(textwrap.shorten(f"handlers loaded: {', '.join(handlers) or 'none'}", 70), "cyan")
     _details(
-        f"submit   rdq-runner submit {queue} {handler} '{{}}'\n"
-        "look     rdq-runner dlq list\n"
-        f"redrive  rdq-runner dlq redrive --queue {queue}"
+        f"submit   {program} submit {queue} {handler} '{{}}'\n"
+        f"look     {program} dlq list\n"
+        f"redrive  {program} dlq redrive --queue {queue}"
     )
 
 
@@ -58,13 +60,18 @@ def show_attempts() -> None:
 
 
 class _Events(logging.Handler):
-    _last_stack: str | None = None
+    def __init__(self) -> None:
+        super().__init__()
+        self._last_stack: str | None = None
+        self._snoozes = LogThrottle(_SNOOZE_SECONDS)
 
     def emit(self, record: logging.LogRecord) -> None:
         fields = getattr(record, "rdq_fields", {})
         try:
             if record.msg == "attempt failed":
                 self._failed(fields)
+            elif record.msg == "attempt snoozed":
+                self._snoozed(fields)
             elif record.levelno >= logging.WARNING:
                 note(record.getMessage(), "yellow")  # the message has the fields
             elif record.msg == "attempt ended":
@@ -82,12 +89,23 @@ class _Events(logging.Handler):
             stack(f"task {fields['task']}\n{text}")
         self._last_stack = text
 
+    def _snoozed(self, fields: Mapping[str, Any]) -> None:
+        if self._snoozes.allows(fields["task"]):
+            text = "{queue}/{handler}: attempt {attempt} snoozed for {delay:.8g} s".format_map(
+                fields
+            )
+            note(f"{text} ({reason})" if (reason := fields.get("reason")) else text, "cyan")
+
 
 def _ended(fields: Mapping[str, Any]) -> None:
     name = "{queue}/{handler}".format_map(fields)
     match fields:
         case {"outcome": "SUCCEEDED", "attempt": attempt, "seconds": seconds}:
             note(f"{name}: attempt {attempt} succeeded in {seconds:.3f} s", "green")
+        case {"outcome": "RELEASED", "reason": "snoozed"}:
+            # The snooze itself has been shown, with the handler's reason.
+            if reason := fields.get("dead_reason"):
+                note(f"{name}: it may wait no longer, and is now a dead letter ({reason})", "red")
         case {"outcome": "RELEASED", "reason": reason}:
             note(f"{name}: handed back ({reason})", "yellow")
         case {"dead_reason": reason}:

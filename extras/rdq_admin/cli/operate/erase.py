@@ -27,7 +27,7 @@ from rdq_admin.cli.typed import whole_id
 from rdq_admin.operations import limits, queries
 from rdq_admin.operations.parsing import files
 from rdq_admin.operations.statements import NO_TIME_LIMIT, Secret, query
-from rdq_admin.operations.wording.erasures import doubts_first, fields, rarest_first
+from rdq_admin.operations.wording.erasures import doubts_first, fields, is_resuming, rarest_first
 
 _MOST_SHOWN: Final = 10
 _MOST_KEPT: Final = 100
@@ -41,6 +41,11 @@ _OTHERS: Final = (
 _KEPT: Final = (
     "these still have a term: it may be somebody else's, or to erase it would change what they do."
     " Look at each. Then change it, or erase again with --id or with the longer text as a term:"
+)
+_CHECKPOINTS: Final = (
+    "these have a term in their checkpoint, and are left because they may still have work for"
+    " other people. Erase again when they have moved on, or replace the checkpoint of a dead letter"
+    " with 'rdq-runner task checkpoint ID --set JSON'. To erase the whole task, add --id ID:"
 )
 _BEYOND: Final = (
     "rdq cannot erase WAL, backups, exports, or what was already sent, and does not look into"
@@ -300,9 +305,13 @@ def _show_kept(session: CommandSession, output: Output, kept: list[Row], *, err:
     for gap in kept:
         if gap["kind"] == "unread":
             click.echo(wrapped(f"not read: {_unread(gap)}", 0, err=err), err=err)
-    if things := [each for each in kept if each["kind"] != "unread"]:
-        click.echo(f"\n{wrapped(_KEPT, 0, err=err)}", err=err)
-        output.show(things, ("kind", "id", "queue", "found_in"), session.now, err=err)
+    resuming = [each for each in kept if is_resuming(each)]
+    rest = [each for each in kept if each["kind"] != "unread" and not is_resuming(each)]
+    for heading, things in ((_CHECKPOINTS, resuming), (_KEPT, rest)):
+        if things:
+            click.echo(f"\n{wrapped(heading, 0, err=err)}", err=err)
+            output.show(things, ("kind", "id", "queue", "found_in"), session.now, err=err)
+    if resuming or rest:
         click.echo("and perhaps more\n" if len(kept) >= _MOST_KEPT else "", err=err)
 
 

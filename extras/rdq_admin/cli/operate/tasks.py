@@ -1,15 +1,18 @@
 """``rdq-runner task``: shows a task in any state, says why it waits, and cancels tasks."""
 
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 from uuid import UUID
 
 import click
+from psycopg.errors import InsufficientPrivilege
 
 from rdq_admin.cli import why
 from rdq_admin.cli.command import command, shortened_id
 from rdq_admin.cli.exits import CommandError, Exit
 from rdq_admin.cli.help_sections import OF_RUNS
+from rdq_admin.cli.operate import checkpoints
 from rdq_admin.cli.operate.search import search
 from rdq_admin.cli.options import (
     after_option,
@@ -26,6 +29,7 @@ from rdq_admin.cli.session import CommandSession, Row
 from rdq_admin.cli.sources import mention_sources, mention_way_back
 from rdq_admin.cli.typed import Word
 from rdq_admin.operations import queries
+from rdq_admin.operations.wording import snoozes
 from rdq_admin.operations.wording.answers import answer
 
 _TIMES: Final = {
@@ -54,6 +58,7 @@ def task() -> None:
 
 
 task.add_command(search)
+task.add_command(checkpoints.checkpoint)
 
 
 @command(task, "list")
@@ -94,6 +99,7 @@ def _list(
         columns = on_screen if is_screen(console()) else (*columns, "attempt_age", "runner")
     if output.is_table:
         rows = [{**_for_people(row), "attempts": _attempts(row)} for row in rows]
+        rows = _with_snoozes(session, output, rows)
     output.table(rows, columns, session.now)
     if output.is_table:
         mention_sources(session, queue)
@@ -103,7 +109,7 @@ def _list(
 @command(task, "show")
 @click.argument("task_id", type=shortened_id("task"))
 def _show(session: CommandSession, output: Output, task_id: UUID) -> None:
-    """Show a task's status, attempts and last error.
+    """Show a task's status, last error and checkpoint.
 
     \b
     Example:
@@ -119,9 +125,10 @@ def _show(session: CommandSession, output: Output, task_id: UUID) -> None:
         row = {name: value for name, value in row.items() if value or name not in _IF_SET}
         for attempt in session.query("history", task_id=task_id, max_rows=1):
             row |= {"answer": said} if (said := answer(attempt["detail"])) else {}
+            row |= {"snoozed": snoozes.summary(attempt)} if snoozes.is_snooze(attempt) else {}
     else:
         row["why"] = why.reasons_if_permitted(session, task_id)
-    output.record(row, session.now)
+    output.record(row | checkpoints.described(session, output, task_id), session.now)
     if output.is_table:
         why.mention(session, task_id)
         mention_way_back(session, task_id)
@@ -222,6 +229,20 @@ def _cancel(
 def _for_people(row: Row) -> Row:
     """Leave out the lease of a task that is back at its broker, which has no real end."""
     return {**row, "lease_expires_at": None} if row["sent_at"] else row
+
+
+def _with_snoozes(session: CommandSession, output: Output, rows: list[Row]) -> list[Row]:
+    """Show a snooze in place of an earlier error, which is not why the task waits or died."""
+    shown: dict[UUID, Row] = {}
+    if statement := queries.snoozing(rows, session.now):
+        with suppress(InsufficientPrivilege):  # direct grants may lack rdq.history
+            for snooze in session.rows(statement):
+                shown[snooze["task_id"]] = (
+                    {"snoozed": snooze["reason"] or True}
+                    if output.wide
+                    else {"last_error_type": None, "last_message": snoozes.label(snooze["reason"])}
+                )
+    return [row | shown.get(row["task_id"], {}) for row in rows]
 
 
 def _attempts(row: Row) -> str:

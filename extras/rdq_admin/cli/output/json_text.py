@@ -6,12 +6,20 @@ from base64 import b64encode
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
-from uuid import UUID
+from uuid import UUID, uuid4
 
 from rdq_runner.text.storable import Json
 from rdq_runner.text.terminal import is_visible
 
 _NOT_PLAIN_ASCII: Final = re.compile(r"[^ -~]")
+# The module json cannot pass a text through, so a `Verbatim` travels as a string that begins with
+# this mark. It is random, so that no stored text has it.
+_MARK: Final = uuid4().hex
+_MARKED: Final = re.compile(f'"{_MARK}([0-9a-f]+)"')
+
+
+class Verbatim(str):
+    """JSON on one line, which is printed as it is, so that its numbers keep their digits."""
 
 
 def json_text(value: Any, *, indent: int | None = None) -> str:
@@ -21,11 +29,14 @@ def json_text(value: Any, *, indent: int | None = None) -> str:
     escaped, so that the text is safe to print in a terminal.
     """
     text = json.dumps(_converted(value), ensure_ascii=False, indent=indent)
+    text = _MARKED.sub(lambda found: bytes.fromhex(found[1]).decode(), text)
     return _NOT_PLAIN_ASCII.sub(lambda found: _escape(found.group()), text)
 
 
 def _converted(value: Any) -> Json:
     match value:
+        case Verbatim():
+            return _MARK + value.encode().hex()
         case datetime():
             return value.astimezone(UTC).isoformat()
         case timedelta():

@@ -28,6 +28,7 @@ STYLES: Final = {
     "SUCCEEDED": "green",
     "IN_FLIGHT": "cyan",
     "SENT": "cyan",
+    "SNOOZED": "cyan",
     "PAUSED": "yellow",
     "CANCELLED": "yellow",
     "AMBIGUOUS": "yellow",

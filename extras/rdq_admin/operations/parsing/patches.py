@@ -7,10 +7,9 @@ from typing import Any, Final
 
 from rdq_admin.operations.limits import MOST_PATCH_LEVELS
 from rdq_admin.operations.parsing import exponents
-from rdq_admin.operations.parsing.payloads import check_json
+from rdq_admin.operations.parsing.payloads import check_json, check_storable
 
 _ADVICE: Final = 'name only the members that change, as in {"currency": "EUR"}'
-_UNSTORABLE: Final = re.compile(r"\\u0000|[\ud800-\udfff]")
 
 
 def read_patch(text: str) -> str:
@@ -32,9 +31,7 @@ def read_patch(text: str) -> str:
         raise ValueError(f"it is a JSON Patch, and rdq takes a merge patch: {_ADVICE}")
     if not isinstance(patch, dict):
         raise ValueError(f"it is no JSON object, and would replace the whole payload; {_ADVICE}")
-    # PostgreSQL would refuse these, and quote the patch in its log.
-    if _UNSTORABLE.search(json.dumps(patch, ensure_ascii=False).replace("\\\\", "")):
-        raise ValueError(r"it has \u0000, or a character that is not valid Unicode")
+    check_storable(text)
     return text
 
 

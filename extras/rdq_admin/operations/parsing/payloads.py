@@ -12,6 +12,7 @@ MOST_LEVELS: Final = 256
 """How deep typed JSON may be nested. Parsers call themselves for each level."""
 
 _STRING_OR_BRACKET: Final = re.compile(r'"[^"\\]*+(?:\\.[^"\\]*+)*+"?|[][{}]', re.DOTALL)
+_UNSTORABLE: Final = re.compile(r"\\u0000|[\ud800-\udfff]")
 _STEPS: Final = {"[": 1, "{": 1, "]": -1, "}": -1}
 
 
@@ -58,6 +59,17 @@ def check_json(text: str | bytes, most_levels: int = MOST_LEVELS) -> None:
     if is_too_deep(text, most_levels):
         raise ValueError(f"it is nested more than {most_levels} levels deep")
     json.loads(text, parse_int=str, parse_constant=_refuse_constant)
+
+
+def check_storable(text: str) -> None:
+    """Raise a `ValueError` for JSON with a character that ``jsonb`` cannot hold.
+
+    PostgreSQL would refuse it too, but quote the text in its log.
+    """
+    # As pairs, because a dict would hide the first of two members with one name.
+    value = json.loads(text, parse_int=str, object_pairs_hook=list)
+    if _UNSTORABLE.search(json.dumps(value, ensure_ascii=False).replace("\\\\", "")):
+        raise ValueError(r"it has \u0000, or a character that is not valid Unicode")
 
 
 def _refuse_constant(name: str) -> NoReturn:

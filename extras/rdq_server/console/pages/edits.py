@@ -9,7 +9,7 @@ from typing import Any, Final, Self, get_args
 
 from starlette.responses import Response
 
-from rdq_admin.operations import queries
+from rdq_admin.operations import checkpoints, queries
 from rdq_admin.operations.parsing.payloads import is_json, text_or_bytes, unframed
 from rdq_admin.operations.statements import call, query
 from rdq_server.console import payloads, rendering
@@ -31,6 +31,7 @@ class Letter:
     queue: Row
     payload: Row
     dead: Row | None
+    warning: str | None
 
     @classmethod
     async def read(cls, page: Page) -> Self:
@@ -47,7 +48,8 @@ class Letter:
         if is_raw and not payload["truncated"] and "schema_id" in envelope.get("headers", {}):
             hint = "Typing in it would break its lengths. Give encoded bytes to 'dlq redrive'."
             raise Problem(409, "this record of a schema registry is not decoded", hint)
-        return cls(task, queue, payload, envelope["dead"])
+        warning = checkpoints.KEPT_AFTER_EDIT if await tasks.checkpoint(page, task) else None
+        return cls(task, queue, payload, envelope["dead"], warning)
 
     @property
     def content(self) -> bytes:

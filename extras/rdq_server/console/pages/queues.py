@@ -7,6 +7,7 @@ from starlette.responses import Response
 
 from rdq_admin.operations import queries
 from rdq_admin.operations.statements import as_seen, call, filtered
+from rdq_server.console import samples
 from rdq_server.console.page import ROWS, Page, Routes, View, paged, unless_slow
 from rdq_server.console.selections import seen_at
 from rdq_server.core.database import Row
@@ -34,7 +35,11 @@ async def queue(page: Page) -> View:
     async def read() -> Row:
         counts = (await page.counted(queries.queue_overview())).rows
         rows = await page.rows(queries.tasks(name, status, ROWS + 1, page.get("after")))
-        return {"counts": next((c for c in counts if c["queue"] == name), None), **paged(rows)}
+        return {
+            "counts": next((c for c in counts if c["queue"] == name), None),
+            "snoozes": await samples.snoozes(page, rows),
+            **paged(rows),
+        }
 
     source = next(iter(await page.rows(queries.sources(name))), None)
     return View("queue.html", name, later=read, queue=settings, status=status, source=source)
@@ -61,7 +66,8 @@ async def lanes(page: Page) -> View:
         [row], [queue] = await page.read(queries.lane(name, lane), queries.queue_settings(name))
         row |= {"queue": name, "lane": lane, "recovers": queue["recover"] is not None}
         waiting = await page.rows(queries.lane_tasks(name, lane, ROWS + 1, page.get("after")))
-        return View("lane.html", lane, live=5, lane=row, **paged(waiting))
+        snoozes = await samples.snoozes(page, waiting)
+        return View("lane.html", lane, live=5, lane=row, snoozes=snoozes, **paged(waiting))
     if page.get("queue"):
         await _queue(page)  # an empty list for a misspelt queue would read as "nothing is blocked"
     statement = queries.lanes(page.get("queue"), bool(page.get("blocked")), MOST_LANES + 1)

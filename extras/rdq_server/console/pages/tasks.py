@@ -6,10 +6,10 @@ from uuid import UUID
 
 from starlette.responses import Response
 
-from rdq_admin.operations import queries
+from rdq_admin.operations import checkpoints, queries
 from rdq_admin.operations.parsing.payloads import text_or_bytes, unframed
 from rdq_admin.operations.statements import Arguments, Statement, call, query
-from rdq_admin.operations.wording import origins
+from rdq_admin.operations.wording import origins, snoozes
 from rdq_admin.operations.wording.stacks import without_runner
 from rdq_admin.operations.wording.waiting import advice
 from rdq_server.console import payloads
@@ -22,6 +22,10 @@ from rdq_server.core.tasks import reasons
 from rdq_server.http.problems import Problem
 
 ATTEMPTS: Final = 20
+# How many attempts a page reads at once within a row of snoozes, and how often it reads on. That
+# gets past all the snoozes of one life.
+_SNOOZES_AT_ONCE: Final = 250
+_MOST_READS: Final = 8
 AUDIT_ROWS: Final = 5
 _DONE: Final = {
     "redrive": "redriven",
@@ -56,10 +60,11 @@ async def show(page: Page) -> View:
         queue=queue,
         source=next(iter(sources), None),
         origin=origins.described(origin["origin_of"]),
-        attempts=attempts,
+        attempts=await _folded(page, task_id, attempts),
         audit=audit,
         reasons=[_for_template(reason) for reason in await reasons(page.rows, task_id)],
         payload=await _payload(page, task_id) if page.may("inspector", task["queue"]) else None,
+        checkpoint=await checkpoint(page, task),
     )
 
 
@@ -124,6 +129,17 @@ async def find(page: Page) -> Row:
     raise Problem(404, f"task {task_id} does not exist", hint, code="RD003")
 
 
+async def checkpoint(page: Page, task: Row) -> Row | None:
+    """Return the row of ``rdq.checkpoint``, if there is one and the visitor can read it."""
+    if not page.may("inspector", task["queue"]):
+        return None
+    for row in await page.rows_if_callable(checkpoints.read(task["task_id"])):
+        text = row["checkpoint"] or ""
+        tokens = payloads.tokens(payloads.indented(text.encode()) or text)
+        return {**row, "tokens": tokens, "author": checkpoints.author(row["attempt_no"])}
+    return None
+
+
 async def check_life(page: Page, task: Row) -> None:
     """Raise a 409 if the task was redriven after the form was shown."""
     if page.parse("if_life", int) != task["redrive_count"]:
@@ -176,6 +192,21 @@ def _for_template(row: Row) -> Row:
     reason = {name: decoded(value) for name, value in row.items()}
     verbs = [action["command"][0] for action in reason["actions"] if action["command"]]
     return {**reason, "lines": [*advice(reason)], "may_retry_now": "retry-now" in verbs}
+
+
+async def _folded(page: Page, task_id: UUID, attempts: list[Row]) -> list[Row]:
+    """Fold the snoozes of a page of attempts, and fill the room with earlier attempts."""
+    rows, last_read = snoozes.folded(attempts), attempts
+    for _ in range(_MOST_READS):
+        if len(last_read) < ATTEMPTS or len(rows) >= ATTEMPTS or rows[0]["first_no"] == 1:
+            break
+        # Failures have stacks, so only snoozes are read in large numbers.
+        size = _SNOOZES_AT_ONCE if all(map(snoozes.is_snooze, last_read)) else ATTEMPTS
+        earlier = query("history", task_id=task_id, max_rows=size, before=rows[0]["first_no"])
+        last_read = await page.rows(earlier)
+        attempts = last_read + attempts
+        rows = snoozes.folded(attempts)
+    return rows[-ATTEMPTS:]
 
 
 async def _payload(page: Page, task_id: UUID) -> Row:

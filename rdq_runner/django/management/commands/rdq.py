@@ -19,7 +19,7 @@ from rdq_runner.cli import main
 from rdq_runner.database import conninfo
 from rdq_runner.django import under_test
 from rdq_runner.django.databases import dsn
-from rdq_runner.handlers import Handlers
+from rdq_runner.django.loading import add_tasks
 
 
 class Command(BaseCommand):
@@ -50,7 +50,12 @@ class Command(BaseCommand):
                 own, variables = None if is_given else dsn(database or _usual_database()), {}
             if own is not None:
                 variables["RDQ_DSN"] = own
-            caller = Caller(self._owns_process, own, shlex.join(program), _add_tasks, is_test)
+            # A new process cannot load settings that were made by settings.configure().
+            has_module = os.environ.get("DJANGO_SETTINGS_MODULE")
+            loader = "rdq_runner.django.loading:load_project" if has_module else None
+            caller = Caller(
+                self._owns_process, own, shlex.join(program), add_tasks, is_test, loader
+            )
             with _environment(variables):
                 main(arguments, prog_name="manage.py rdq", obj=caller)
         except ImproperlyConfigured as error:
@@ -107,11 +112,3 @@ def _usual_database() -> str:
     if aliases[0] not in connections:
         raise CommandError(f"TASKS names {aliases[0]!r}, which is not in DATABASES")
     return aliases[0]
-
-
-def _add_tasks(handlers: Handlers) -> None:
-    try:
-        from rdq_runner.django.task_handlers import register_tasks
-    except ImportError:  # before Django 6, a project without the backport has no tasks
-        return
-    register_tasks(handlers)

@@ -1,10 +1,14 @@
 import { setImmediate } from "node:timers/promises";
-import { call, isPool, type Queryable } from "../database.js";
-import { CancelledError } from "../errors.js";
-import { causes, describeFailure, type Failure } from "../failure.js";
+import { CHECKPOINT, type CheckpointStore } from "../checkpoint.js";
+import { call, codeOf, ignore, isPool, type Queryable } from "../database.js";
+import { CancelledError, PermanentError } from "../errors.js";
+import { causes, describeFailure, type Failure, storable } from "../failure.js";
 import { whileRunning } from "../running.js";
+import { snoozeIn } from "../snooze.js";
 import type { Task, TaskContext } from "../task.js";
 import { now } from "./alarm.js";
+import type { SessionPool } from "./session-pool.js";
+import { needsUpgrade, type Row } from "./session.js";
 import type { Settings } from "./settings.js";
 
 /** A handler with its decoding, and perhaps its middleware. */
@@ -16,6 +20,7 @@ export type Routes = ReadonlyMap<string, ReadonlyMap<string, Body>>;
 export type Outcome =
   | { kind: "succeeded" }
   | { kind: "failed"; failure: Failure }
+  | { kind: "snoozed"; reason: string; delayMs: number }
   | { kind: "released"; reason: string; delayMs: number; refusal?: unknown };
 
 const SUCCEEDED: Outcome = { kind: "succeeded" };
@@ -63,6 +68,7 @@ export class Attempt {
   isRunning = true;
   timedOut = false;
   isObserved = false;
+  isTransactional = false;
   readonly claimedAt = now();
   endedAt: number | undefined;
 
@@ -104,7 +110,7 @@ export class Attempt {
   }
 
   /** Runs the handler, and calls `changed` when it has timed out or ended. It never rejects. */
-  async run(body: Body, timeoutMs: number | undefined, changed: () => void): Promise<void> {
+  async run(body: Body, sessions: SessionPool, timeoutMs: number | undefined, changed: () => void): Promise<void> {
     if (timeoutMs !== undefined) {
       // In a turn of its own, a quick handler ends before a neighbour can block the event loop past its timeout.
       await setImmediate();
@@ -112,7 +118,7 @@ export class Attempt {
       this.#startClock();
     }
     try {
-      await whileRunning(this.task, () => body(this.task, new Context(this), this));
+      await whileRunning(this.task, () => body(this.task, new Context(this, sessions), this));
       this.#checkClock();
       // Many handlers answer an abort by returning, with their work half done.
       this.end(this.#completing ? undefined : this.#wasInterrupted() ? CANCELLED : SUCCEEDED);
@@ -134,6 +140,7 @@ export class Attempt {
     this.#checkClock();
     if (this.#hard.reason) throw this.#hard.reason;
     this.#completing = true;
+    this.isTransactional = true;
     try {
       const sql = "select rdq.complete($1::text::uuid, $2::text::uuid)::text";
       const [held] = await call<boolean>(transaction, sql, this.task.id, this.token);
@@ -210,6 +217,8 @@ export class Attempt {
   }
 
   #judge(error: unknown): Outcome {
+    const snooze = snoozeIn(error);
+    if (snooze && !this.timedOut) return { kind: "snoozed", reason: storable(snooze.message), delayMs: snooze.delayMs };
     const chain: unknown[] = causes(error);
     // After an abort, libraries throw all kinds of errors, and none is the task's fault.
     if (this.#wasInterrupted() || chain.includes(this.#soft.reason) || chain.includes(this.#hard.reason))
@@ -219,16 +228,65 @@ export class Attempt {
       const reason = "the worker had no connection for the handler";
       return { kind: "released", reason, delayMs: 10_000, refusal: unstarted.cause };
     }
-    return { kind: "failed", failure: { ...describeFailure(error), still_running: false } };
+    return failed(error);
+  }
+}
+
+/** Returns the outcome of a handler that has ended with this error. */
+export function failed(error: unknown): Outcome {
+  return { kind: "failed", failure: { ...describeFailure(error), still_running: false } };
+}
+
+/** A checkpoint in the database, fenced by the token of its attempt. */
+class ClaimedCheckpoint implements CheckpointStore {
+  #lastCall: Promise<unknown> = Promise.resolve();
+
+  constructor(
+    private readonly attempt: Attempt,
+    private readonly sessions: SessionPool,
+  ) {}
+
+  async load(): Promise<string> {
+    const [row] = await this.#call("select rdq.load_checkpoint($1::uuid, $2::uuid)");
+    return row?.[0] ?? "null";
+  }
+
+  async save(json: string): Promise<void> {
+    await this.#call("select rdq.save_checkpoint($1::uuid, $2::uuid, $3::jsonb)", json);
+  }
+
+  async #call(sql: string, ...values: string[]): Promise<Row[]> {
+    const { attempt, sessions } = this;
+    if (attempt.isTransactional) {
+      throw new PermanentError(
+        "a transactional handler has no checkpoint, because a failure rolls back all its work; " +
+          "use handle, and commit each step",
+      );
+    }
+    // One at a time, because on another connection a save could overtake an earlier one.
+    const answer = this.#lastCall.then(() => sessions.query(sql, [attempt.task.id, attempt.token, ...values]));
+    this.#lastCall = answer.catch(ignore);
+    return answer.catch((error: unknown) => {
+      if (codeOf(error) !== "RD004") throw needsUpgrade(error) ?? error;
+      attempt.lose();
+      throw attempt.interrupt(NOT_HELD);
+    });
   }
 }
 
 /** What a handler sees of its attempt. A log of it shows neither payload nor token. */
 class Context implements TaskContext {
   readonly #attempt: Attempt;
+  readonly #sessions: SessionPool;
+  #checkpoint: CheckpointStore | undefined;
 
-  constructor(attempt: Attempt) {
+  constructor(attempt: Attempt, sessions: SessionPool) {
     this.#attempt = attempt;
+    this.#sessions = sessions;
+  }
+
+  get [CHECKPOINT](): CheckpointStore {
+    return (this.#checkpoint ??= new ClaimedCheckpoint(this.#attempt, this.#sessions));
   }
 
   get signal(): AbortSignal {

@@ -2,12 +2,13 @@
 
 import { hostname } from "node:os";
 import { codeOf } from "../database.js";
+import { TransientError } from "../errors.js";
 import { once } from "../failure.js";
 import type { Task } from "../task.js";
 import { now } from "./alarm.js";
-import { Attempt } from "./attempt.js";
+import { Attempt, failed } from "./attempt.js";
 import type { Observer, Verdict } from "./observer.js";
-import type { Row, Session } from "./session.js";
+import { needsUpgrade, type Row, type Session } from "./session.js";
 import { LONGEST_TIMER_MS, type Settings } from "./settings.js";
 
 const VERSION = "ts 0.6.0";
@@ -31,6 +32,8 @@ const EXCHANGE = `
     ${CLAIMS}, $3::jsonb[], $4::text[], $5::text, $6::integer,
     code_version => $7::text, spare => make_interval(secs => $8::float8), request_id => $9::text
   )`;
+
+const SNOOZE = `select stale, dead_reason from rdq.snooze_many(${CLAIMS}, $3::interval[], $4::text[])`;
 
 type Answer = [
   token: string | null,
@@ -63,7 +66,8 @@ export function alike(attempts: readonly Attempt[]): Iterable<Attempt[]> {
   const groups = new Map<unknown, Attempt[]>();
   for (const attempt of attempts) {
     const next = attempt.outcomes[0];
-    const key = attempt.refusedUntil === undefined ? next?.kind === "released" && next.reason : attempt;
+    const call = next?.kind === "released" ? next.reason : next?.kind === "snoozed" ? SNOOZE : EXCHANGE;
+    const key = attempt.refusedUntil === undefined ? call : attempt;
     if (next && !groups.get(key)?.push(attempt)) groups.set(key, [attempt]);
   }
   return groups.values();
@@ -108,9 +112,10 @@ export class Calls {
     return claimed;
   }
 
-  /** Reports attempts that are released for one reason, or that have all succeeded or failed. */
+  /** Reports attempts that are released for one reason, that all snooze, or that have all succeeded or failed. */
   async report(attempts: readonly Attempt[]): Promise<void> {
     const next = attempts[0]?.outcomes[0];
+    if (next?.kind === "snoozed") return this.#snooze(attempts);
     if (next?.kind !== "released") {
       await this.exchange(attempts, 0);
       return;
@@ -121,6 +126,31 @@ export class Calls {
     for (const attempt of attempts) {
       const deadReason = deadReasons.get(attempt.task.id);
       this.observer.ended(attempt, deadReason === undefined ? { stale: true } : { deadReason });
+    }
+  }
+
+  /** It does not leave a snooze to be repeated that the database would refuse for ever. */
+  async #snooze(attempts: readonly Attempt[]): Promise<void> {
+    const snoozes = attempts.flatMap(({ outcomes: [next] }) => (next?.kind === "snoozed" ? [next] : []));
+    const delays = snoozes.map(({ delayMs }) => `${Math.ceil(delayMs) / 1000} seconds`);
+    const send = (reasons: string[]) => this.session.query(SNOOZE, [...claimsOf(attempts), delays, reasons]);
+    try {
+      const rows = await send(snoozes.map(({ reason }) => reason)).catch((error: unknown) => {
+        if (!codeOf(error).startsWith("22")) throw error;
+        // The database's encoding lacks a character of a reason.
+        return send(snoozes.map(({ reason }) => reason.replace(/\P{ASCII}/gu, "?")));
+      });
+      for (const [index, attempt] of attempts.entries()) {
+        const [stale, deadReason = null] = rows[index] ?? [];
+        this.observer.ended(attempt, { stale: stale === "t", deadReason });
+      }
+    } catch (error) {
+      const advice = needsUpgrade(error);
+      if (!advice) throw error;
+      for (const [index, { outcomes }] of attempts.entries()) {
+        outcomes[0] = failed(new TransientError(advice.message, { retryAfterMs: snoozes[index]?.delayMs }));
+      }
+      await this.exchange(attempts, 0);
     }
   }
 

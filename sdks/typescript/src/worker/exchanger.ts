@@ -7,6 +7,7 @@ import { alike, Calls } from "./calls.js";
 import { Listener } from "./listener.js";
 import { Observer } from "./observer.js";
 import { renew, Renewer } from "./renewer.js";
+import { SessionPool } from "./session-pool.js";
 import { Session, summary } from "./session.js";
 import type { Settings } from "./settings.js";
 import { keepStragglers } from "./stragglers.js";
@@ -44,6 +45,7 @@ export class Exchanger {
   readonly #session: Session;
   readonly #calls: Calls;
   readonly #second: Calls;
+  readonly #checkpointSessions: SessionPool;
   /** The request ids that have brought no tasks yet. Those whose answers were lost come first. */
   readonly #requests: string[] = [];
   readonly #inDoubt = new Set<string>();
@@ -78,6 +80,7 @@ export class Exchanger {
     this.#observer = new Observer(settings, routes);
     this.#calls = this.#newCalls(this.#session);
     this.#second = this.#newCalls();
+    this.#checkpointSessions = new SessionPool(settings);
     this.#renewer = new Renewer(settings, this.#held);
     this.#listener = new Listener(settings, queues, () => {
       this.#notified = true;
@@ -149,7 +152,7 @@ export class Exchanger {
   }
 
   async #close(): Promise<void> {
-    await Promise.all([this.#session.close(), this.#second.session.close()]);
+    await Promise.all([this.#session.close(), this.#second.session.close(), this.#checkpointSessions.close()]);
   }
 
   /** Fails while somebody is there to read the error: for a missing schema, queue or right, or a wrong login. */
@@ -267,7 +270,8 @@ export class Exchanger {
       if (this.#phase !== "working") {
         attempt.abandon();
       } else if (body) {
-        void attempt.run(body, this.settings.timeoutMs ?? this.#timeouts.get(queue), this.#alarm.ring);
+        const timeoutMs = this.settings.timeoutMs ?? this.#timeouts.get(queue);
+        void attempt.run(body, this.#checkpointSessions, timeoutMs, this.#alarm.ring);
       } else {
         // During a deploy, a newer worker may have it. Without the delay, we would claim the task again at once.
         attempt.end({ kind: "released", reason: `no handler '${handler}' in this worker`, delayMs: 60_000 });
@@ -276,7 +280,7 @@ export class Exchanger {
     }
   }
 
-  /** Sends releases, in a call for each reason, and the reports that were refused, each in a call of its own. */
+  /** Sends snoozes in one call, releases in a call for each reason, and each refused report in a call of its own. */
   async #reportApart(): Promise<void> {
     const due = [];
     for (const attempt of this.#held) {
@@ -374,7 +378,7 @@ export class Exchanger {
 }
 
 function goesApart({ outcomes, refusedUntil }: Attempt): boolean {
-  return outcomes[0]?.kind === "released" || refusedUntil !== undefined;
+  return outcomes[0]?.kind === "released" || outcomes[0]?.kind === "snoozed" || refusedUntil !== undefined;
 }
 
 function inAscii(failure: Failure): Failure {

@@ -38,12 +38,14 @@ export class Observer {
     if (stale) log("debug", `The report of task ${id} was stale`);
     else if (deadReason) log("warn", `Task ${id} is a dead letter (${deadReason}) of ${queue}/${handler}`);
     else if (errorClass) log("info", `Task ${id} has failed (${errorClass}), and will be retried`);
+    else if (next?.kind === "snoozed") log("debug", `Task ${id} has snoozed for ${next.delayMs} ms`);
     if (!metrics) return;
-    const outcome = stale ? "STALE" : (next?.kind ?? "succeeded").toUpperCase();
+    const outcome = stale ? "STALE" : next?.kind === "snoozed" ? "RELEASED" : (next?.kind ?? "succeeded").toUpperCase();
     const pair = { queue, handler: this.routes.get(queue)?.has(handler) ? handler : "_unknown" };
     try {
       metrics("rdq_attempts_total", { ...pair, outcome, error_class: errorClass ?? "" }, 1);
-      if (stale || next?.kind === "released") return;
+      if (next?.kind === "snoozed" && deadReason) metrics("rdq_dead_letters_total", { ...pair, reason: deadReason }, 1);
+      if (stale || outcome === "RELEASED") return;
       metrics("rdq_attempt_duration_seconds", pair, ((attempt.endedAt ?? now()) - attempt.claimedAt) / 1000);
       if (deadReason) metrics("rdq_dead_letters_total", { ...pair, reason: deadReason }, 1);
       else if (errorClass) metrics("rdq_retries_total", pair, 1);

@@ -132,3 +132,16 @@ export class Session {
 export function summary(error: unknown): string {
   return `${causes(error).find(({ message }) => message)?.message ?? "unknown error"} (${codeOf(error) || "no code"})`;
 }
+
+/**
+ * Returns an error that says what to do, if the schema or the role's grants lack a function of checkpoints or snoozes.
+ * It has no cause, because the history would show that one's message.
+ */
+export function needsUpgrade(error: unknown): Error | undefined {
+  const code = codeOf(error);
+  if (code !== "42883" && code !== "42501") return undefined;
+  const advice =
+    "checkpoints and snoozes need revision 29 of the schema, and a grant of their functions: " +
+    "run rdq-runner migrate, and give this role the capability worker with rdq.grant_access";
+  return Object.assign(new Error(`${summary(error)}; ${advice}`), { code });
+}

@@ -24,6 +24,7 @@ export async function inTransaction(
   work: (client: pg.PoolClient) => unknown,
 ): Promise<void> {
   const { signal } = attempt;
+  attempt.isTransactional = true;
   const client = await attempt.offTheClock(begin(pool, signal)).catch((cause: unknown) => {
     throw new NoConnectionError("there is no connection for the transaction", { cause });
   });

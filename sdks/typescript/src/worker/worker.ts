@@ -14,7 +14,8 @@ const RUN_OPTIONS = { signal: true };
 
 /**
  * Claims the tasks of its handlers' queues, runs them, and reports the results. While it runs, it has three connections
- * of its own, or four once 200 tasks end together, and it outlasts any outage of the database.
+ * of its own, or four once 200 tasks end together, and up to four more if handlers use checkpoints. It outlasts any
+ * outage of the database.
  *
  * Handlers share the event loop with the renewal of their leases, so move long computations to a worker thread.
  *

@@ -118,3 +118,22 @@ def test_a_payload_that_the_role_cannot_see_whole_is_refused(
 def test_a_guard_does_not_hide_the_failure(rdq, bury):
     said = rdq("dlq", "run", bury("guarded", "x"), *HANDLERS, exits=7).stderr
     assert "ConnectionRefusedError" in said
+
+
+def test_a_checkpoint_is_read_but_not_stored_and_a_hidden_one_is_refused(
+    rdq, db, database, queue, bury
+):
+    task_id = bury("coroutine", "{}")
+    db.execute("select rdq.set_checkpoint(%s, '[1]')", [task_id])
+    command = ("dlq", "run", task_id, "--handlers", "tests.runner.execution.resuming")
+    assert "The handler snoozed for 0.01 s" in rdq(*command).stderr
+    assert db.execute("select checkpoint from rdq.checkpoint(%s)", [task_id]).fetchone() == ([1],)
+
+    queue.alter(redact=["$.card"])
+    db.execute("select rdq.grant_access('pg_monitor', 'operator')")
+    role = ("--dsn", make_conninfo(database, options="-c role=pg_monitor"))
+    assert "hides this task's checkpoint" in rdq(*command, *role, exits=1).stderr
+
+    db.execute("revoke execute on function rdq.checkpoint from pg_monitor")
+    assert "cannot call rdq.checkpoint" in rdq(*command, *role, exits=7).stderr
+    rdq("dlq", "run", bury("share", '{"total": 5}'), *HANDLERS, *role)

@@ -44,6 +44,18 @@ def test_it_erases_only_when_confirmed_and_keeps_the_tasks_of_others(
     rdq("erase", KIM, "--yes", exits=4)
 
 
+def test_it_leaves_a_mailing_that_has_only_got_as_far_as_the_person(
+    rdq: Rdq, dead: Dead, db: Connection
+) -> None:
+    [mailing] = dead.letters()
+    db.execute("select rdq.set_checkpoint(%s, %s::jsonb)", [mailing, json.dumps({"after": KIM})])
+    shown = rdq("erase", KIM, "--yes", exits=8).output
+    assert str(mailing) in shown.partition("in their checkpoint")[2]
+    assert "somebody else's" not in shown
+    assert "kim" not in shown
+    assert dead.count() == 1
+
+
 def test_it_masks_without_a_task_and_names_what_it_cannot_change(
     rdq: Rdq, dead: Dead, db: Connection
 ) -> None:

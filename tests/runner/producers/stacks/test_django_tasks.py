@@ -1,5 +1,6 @@
 """The backend for Django's tasks, in real projects. On Django 6 the backport is tried as well."""
 
+import subprocess
 from pathlib import Path
 
 import django
@@ -112,3 +113,49 @@ def test_the_commands_use_the_database_of_the_backend(project):
     assert "--database" in project.type("python manage.py rdq queue list", status=1)
     project.type("python manage.py rdq --database jobs queue show default")
     assert "rdq.E001" in project.type("python manage.py check", status=1)
+
+
+def test_results_say_what_became_of_a_task_and_sentry_hears_once_of_its_death(project):
+    project.write("# shop/tasks.py\n" + Path(__file__).with_name("django_results.py").read_text())
+    [sentry] = blocks("docs/guides/sentry.md", "python")
+    project.write(
+        "# mysite/settings.py, at the end\n"
+        "TASKS['plain'] = TASKS['default'] | {'OPTIONS': {}}\n"
+        "TASKS['default']['OPTIONS']['results'] = True\n"
+        # Otherwise Sentry imports every library that it knows, which takes seconds.
+        + sentry.replace("init(", "init(auto_enabling_integrations=False, ")
+    )
+    run = "import django, unittest; django.setup(); unittest.main('shop.tasks')"
+    assert "Ran 10 tests" in project.type(f'PACKAGE={PACKAGES[-1]} python -c "{run}"')
+
+
+def test_a_given_log_level_applies_beside_the_projects_own_logging(project, database):
+    project.write("# shop/models.py\nimport logging; logging.basicConfig()\n")
+    with Sandbox(database) as rdq:
+        rdq.create_queue("default")
+        rdq.submit("default", "shop.tasks.charge", {"order": 1, "currency": "EUR"})
+    run = "python manage.py rdq run --queue default --until-idle"
+    printed = project.type(f"{run} --log-level info --log-format json")
+    assert "INFO:rdq_runner:attempt ended" in printed
+    assert "--log-format does not apply" in printed
+
+
+def test_dev_runs_the_projects_tasks_from_any_folder(project, database):
+    with Sandbox(database) as rdq:
+        rdq.create_queue("default")
+        rdq.submit("default", "shop.tasks.charge", {"order": 1, "currency": "EUR"})
+    with subprocess.Popen(
+        ["python", "../manage.py", "rdq", "dev", "--queue", "default", "--no-console"],
+        cwd=project.folder / "mysite",
+        env=project.environment,
+        stdout=subprocess.PIPE,
+        text=True,
+    ) as dev:
+        try:
+            shown = (line for line in dev.stdout if "loaded:" in line or "has ended" in line)
+            assert "handlers loaded: shop.tasks.charge" in next(shown)
+            assert "python manage.py rdq submit" in next(dev.stdout)
+            assert any("SUCCESSFUL" in line for line in dev.stdout)
+        finally:
+            dev.terminate()
+            dev.communicate()

@@ -73,10 +73,10 @@ public final class NewTask {
 
   /**
    * Records the failure that made you submit this work as attempt 1, which does not use up the budget. Outside a
-   * transaction, the submit then waits out a short outage, as a guard does.
+   * transaction, the submit then waits out a short outage, as a guard does. A {@link SnoozeException} only delays the task.
    */
   public NewTask error(Throwable error) {
-    return set("error", Failure.of(error));
+    return set("error", SnoozeException.in(error).<Object>map(SnoozeException::delay).orElseGet(() -> Failure.of(error)));
   }
 
   /** Adds a header. Together they may have 16 KiB, and no name may begin with {@code rdq.}. */
@@ -104,15 +104,20 @@ public final class NewTask {
     if (!allHeaders.isEmpty()) {
       all.put("headers", allHeaders);
     }
+    if (all.get("error") instanceof Duration snooze) {
+      all.remove("error");
+      all.put("delay", Math.max((double) all.getOrDefault("delay", 0.0), Sql.seconds(snooze)));
+    }
     all.compute("error", (key, failure) -> batch.next(failure));
     boolean raw = type.payloadType() == byte[].class;
     String contentType = Objects.toString(all.remove("content_type"), raw ? null : "application/json");
-    return new Encoded(type, payload.bytes(codec), contentType,
-        all.isEmpty() ? null : Json.write(all), (UUID) all.get("task_id"), (String) all.get("lane"));
+    return new Encoded(type, payload.bytes(codec), contentType, all.isEmpty() ? null : Json.write(all),
+        (UUID) all.get("task_id"), (String) all.get("lane"), (double) all.getOrDefault("delay", 0.0));
   }
 
   /** A task as the database takes it. The options are JSON. All but the type and the payload may be null. */
-  record Encoded(TaskType<?> type, byte[] payload, String contentType, String options, UUID id, String lane) {
+  record Encoded(
+      TaskType<?> type, byte[] payload, String contentType, String options, UUID id, String lane, double delaySeconds) {
     /** Returns a UUID of version 7: 48 bits of time, the version, and chance (RFC 9562, section 5.7). */
     private static UUID newId() {
       UUID random = UUID.randomUUID();
@@ -126,8 +131,20 @@ public final class NewTask {
         return this;
       }
       UUID made = newId();
-      String rest = options == null ? "}" : "," + options.substring(1);
-      return new Encoded(type, payload, contentType, "{\"task_id\":" + Json.write(made) + rest, made, lane);
+      return new Encoded(type, payload, contentType, optionsWith("task_id", made), made, lane, delaySeconds);
+    }
+
+    /** Returns the task as it is stored after a call has thrown this: with at least the delay of a snooze. */
+    Encoded after(Throwable error) {
+      return SnoozeException.in(error).map(snooze -> Math.max(delaySeconds, Sql.seconds(snooze.delay())))
+          .map(seconds -> new Encoded(type, payload, contentType, optionsWith("delay", seconds), id, lane, seconds))
+          .orElse(this);
+    }
+
+    /** Of two members with one key, a jsonb keeps the last. */
+    private String optionsWith(String key, Object value) {
+      String added = Json.write(Map.of(key, value));
+      return options == null ? added : options.substring(0, options.length() - 1) + "," + added.substring(1);
     }
   }
 }

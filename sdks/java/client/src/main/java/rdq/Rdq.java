@@ -9,6 +9,7 @@ import java.sql.Connection;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Savepoint;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
@@ -44,6 +45,8 @@ import rdq.internal.Sql;
  */
 public final class Rdq {
   private static final Logger LOG = LoggerFactory.getLogger(Rdq.class);
+  /** An error of this class tells {@code rdq.hand_over} to store no failure. */
+  private static final String SNOOZED = "SNOOZED";
 
   private static final String SUBMIT = """
       select h.task_id, h.outcome
@@ -155,6 +158,7 @@ public final class Rdq {
   /**
    * Submits work that has failed, with the error as its first attempt. It commits at once on a connection of its own,
    * because the error may doom the current transaction. So if callers hold connections, give this client a pool of its own.
+   * After a {@link SnoozeException}, the task has that delay and no failure.
    *
    * <p>If the database is down or read-only, the failed calls of a pool wait for it during the first ten seconds of the
    * outage. After that, each tries once.
@@ -162,7 +166,7 @@ public final class Rdq {
    * @throws RdqException if the task is refused, or not stored in time; the error is its suppressed exception
    */
   public Submitted handOver(NewTask task, Throwable error) {
-    return afterFailure(error, () -> storeAlone(encode(task), Failure.of(error)));
+    return afterFailure(error, () -> storeAlone(encode(task).after(error), describe(error)));
   }
 
   /**
@@ -178,7 +182,7 @@ public final class Rdq {
    */
   public Optional<Submitted> guard(NewTask task, Work work) throws InterruptedException {
     Encoded encoded = encodeGuarded(task);
-    return failureOf(work).map(error -> handOverOrThrow(encoded, error, failure -> storeAlone(encoded, failure)));
+    return failureOf(work).map(error -> handOverOrThrow(encoded, error, failure -> storeAlone(encoded.after(error), failure)));
   }
 
   /**
@@ -204,7 +208,7 @@ public final class Rdq {
     }
     // A timeout would abort the caller's transaction.
     return failure.map(error -> handOverOrThrow(encoded, error, described ->
-        logged(on(connection, submitting(encoded, Json.write(described), Sql.NO_TIMEOUT)), encoded, described)));
+        logged(on(connection, submitting(encoded.after(error), Json.write(described), Sql.NO_TIMEOUT)), encoded, described)));
   }
 
   /** Returns a task with its history. This needs the capability {@code viewer}, and the payload {@code inspector}. */
@@ -230,7 +234,7 @@ public final class Rdq {
 
   private Submitted handOverOrThrow(Encoded task, Exception error, Function<Map<String, Object>, Submitted> store) {
     if (!Running.owns(task.type(), task.id(), task.lane(), task.payload(), codec)) {
-      Map<String, Object> failure = Failure.of(error);
+      Map<String, Object> failure = describe(error);
       failure.put("unless_running", true);
       Submitted submitted = afterFailure(error, () -> store.apply(failure));
       // A dedupe key may have joined the work to the caller's own task.
@@ -239,6 +243,10 @@ public final class Rdq {
       }
     }
     throw error instanceof RuntimeException unchecked ? unchecked : new UndeclaredThrowableException(error);
+  }
+
+  private static Map<String, Object> describe(Throwable error) {
+    return SnoozeException.in(error).isPresent() ? new HashMap<>(Map.of("class", SNOOZED)) : Failure.of(error);
   }
 
   /** Commits a failed call, once, however often its commit goes unanswered. */
@@ -287,7 +295,9 @@ public final class Rdq {
   }
 
   private static Submitted logged(Submitted submitted, Encoded task, Map<String, Object> failure) {
-    if (submitted != null) {
+    if (submitted != null && SNOOZED.equals(failure.get("class"))) {
+      LOG.info("Handed a snooze over to task {} in {}", submitted.id(), task.type().queue());
+    } else if (submitted != null) {
       // Only the type, because a message may quote the payload.
       LOG.warn("Handed a {} over to task {} in {}", failure.get("type"), submitted.id(), task.type().queue());
     }

@@ -4,9 +4,11 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayDeque;
+import java.util.Deque;
 import java.util.List;
 import java.util.Map;
-import java.util.Queue;
+import java.util.Objects;
+import java.util.Optional;
 import java.util.UUID;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.Future;
@@ -14,10 +16,13 @@ import java.util.function.Supplier;
 import javax.sql.DataSource;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
+import rdq.PermanentException;
 import rdq.Rdq;
 import rdq.RdqException;
+import rdq.SnoozeException;
 import rdq.internal.Borrowed;
 import rdq.internal.Failure;
+import rdq.internal.Json;
 import rdq.internal.Sql;
 
 /**
@@ -36,9 +41,11 @@ final class Attempt implements TaskContext {
   private final UUID token;
   private final long lease;
   private final long claimedAt = Clock.now();
-  private final Queue<Outcome> outcomes = new ArrayDeque<>(2);
+  private final Deque<Outcome> outcomes = new ArrayDeque<>(2);
   private volatile long renewedAt;
   private volatile boolean cancelled;
+  private volatile boolean transactional;
+  private Checkpoints checkpoints;
   private Thread thread;
   private Runnable onInterrupt = () -> {};
   private Supplier<Future<?>> clock;
@@ -84,7 +91,8 @@ final class Attempt implements TaskContext {
   }
 
   /** Runs the handler in this thread, and ends the attempt whatever happens. The timer sets a timeout, or gives null. */
-  void run(Rdq.Work handler, Supplier<Future<?>> timer) {
+  void run(Rdq.Work handler, Checkpoints store, Supplier<Future<?>> timer) {
+    checkpoints = store;
     clock = timer;
     Outcome outcome = new Outcome.Failed(Map.of("type", "unknown", "message", "the error could not be described"));
     try {
@@ -146,6 +154,39 @@ final class Attempt implements TaskContext {
     } catch (SQLException e) {
       throw new RdqException(e);
     }
+  }
+
+  @Override
+  public <T> Optional<T> loadCheckpoint(Class<T> type) {
+    return withCheckpoints(store -> store.load(task.id(), token, type));
+  }
+
+  @Override
+  public void saveCheckpoint(Object value) {
+    withCheckpoints(store -> {
+      store.save(task.id(), token, value);
+      return null;
+    });
+  }
+
+  private <T> T withCheckpoints(Sql.Call<Checkpoints, T> call) {
+    if (transactional || isCompleting()) {
+      throw new PermanentException("a transactional handler has no checkpoint, because a failure rolls back all its work;"
+          + " use a plain handler, and commit each step");
+    }
+    try {
+      return call.apply(checkpoints);
+    } catch (SQLException e) {
+      if ("RD004".equals(e.getSQLState())) {
+        lose();
+        throw new CancellationException("this attempt no longer holds the task");
+      }
+      throw new RdqException(Calls.needsUpgrade(e).orElse(e));
+    }
+  }
+
+  void markTransactional() {
+    transactional = true;
   }
 
   /** Tells whether a redrive has changed the payload. If the database cannot say, any redrive may have. */
@@ -231,6 +272,12 @@ final class Attempt implements TaskContext {
     return outcomes.peek();
   }
 
+  /** Puts another outcome in place of the next, which the database would refuse for ever. */
+  synchronized void replaceOutcome(Outcome other) {
+    outcomes.pop();
+    outcomes.push(other);
+  }
+
   synchronized void reported() {
     outcomes.remove();
   }
@@ -277,7 +324,15 @@ final class Attempt implements TaskContext {
     return interrupted;
   }
 
+  private synchronized boolean hasTimedOut() {
+    return timedOut;
+  }
+
   private Outcome judge(Throwable error) {
+    SnoozeException snooze = SnoozeException.in(error).orElse(null);
+    if (snooze != null && !hasTimedOut()) {
+      return new Outcome.Snoozed(Json.storable(Objects.toString(snooze.getMessage(), "")), snooze.delay());
+    }
     List<Throwable> chain = Failure.chain(error);
     // After an interrupt, libraries throw all kinds of exceptions, and none is the task's fault.
     if (isInterrupted() || cancelled && chain.stream().anyMatch(CancellationException.class::isInstance)) {
@@ -290,8 +345,6 @@ final class Attempt implements TaskContext {
     if (chain.get(chain.size() - 1) instanceof UnknownField unknown) {
       return Outcome.Released.forNewerWorker(unknown.getMessage());
     }
-    Map<String, Object> failure = Failure.of(error);
-    failure.put("still_running", false);
-    return new Outcome.Failed(failure);
+    return Outcome.Failed.by(error);
   }
 }

@@ -10,6 +10,7 @@ import java.time.OffsetDateTime;
 import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
@@ -18,6 +19,8 @@ import java.util.UUID;
 import java.util.stream.Collectors;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
+import rdq.RdqException;
+import rdq.TransientException;
 import rdq.internal.Json;
 import rdq.internal.Repeats;
 import rdq.internal.Sql;
@@ -84,10 +87,12 @@ final class Calls {
     return claimed;
   }
 
-  /** Reports the outcome of one attempt, or the release of several. */
+  /** Reports the outcome of one attempt, or the snoozes or the release of several. */
   void report(List<Attempt> group, Outcome outcome) throws SQLException {
     Object tokens = Attempt.tokens(group);
-    if (outcome instanceof Outcome.Released released) {
+    if (outcome instanceof Outcome.Snoozed first) {
+      reportSnoozes(group, first);
+    } else if (outcome instanceof Outcome.Released released) {
       var verdicts = new HashMap<UUID, Verdict>();
       session.query(row -> verdicts.put(row.getObject(1, UUID.class), new Verdict(false, null, row.getString(2))),
           "select task_id, dead_reason from rdq.hand_back(" + CLAIMS + ", ?::text, make_interval(secs => ?::float8))",
@@ -98,6 +103,50 @@ final class Calls {
       observer.ended(group.get(0), session.query(Calls::verdict, "select * from rdq.report(" + CLAIMS + ", array[?::jsonb])",
           Attempt.ids(group), tokens, tokens, failure).get(0));
     }
+  }
+
+  /** It does not leave a snooze to be repeated that the database would refuse for ever. A refused group comes back halved. */
+  private void reportSnoozes(List<Attempt> group, Outcome.Snoozed first) throws SQLException {
+    try {
+      snoozeMany(group);
+    } catch (SQLException e) {
+      Attempt attempt = group.get(0);
+      Optional<SQLException> advice = needsUpgrade(e);
+      if (group.size() == 1 && advice.isPresent()) {
+        attempt.replaceOutcome(Outcome.Failed.by(new TransientException(advice.get().getMessage()).retryAfter(first.delay())));
+        report(group, attempt.outcome());
+      } else if (group.size() == 1 && String.valueOf(e.getSQLState()).startsWith("22")) {
+        // The database's encoding lacks a character of the reason.
+        attempt.replaceOutcome(new Outcome.Snoozed(first.reason().replaceAll("\\P{ASCII}", "?"), first.delay()));
+        snoozeMany(group);
+      } else {
+        throw e;
+      }
+    }
+  }
+
+  private void snoozeMany(List<Attempt> group) throws SQLException {
+    List<Outcome.Snoozed> snoozes = group.stream().map(attempt -> (Outcome.Snoozed) attempt.outcome()).toList();
+    Object tokens = Attempt.tokens(group);
+    var verdicts = session.query(row -> new Verdict(row.getBoolean(1), null, row.getString(2)),
+        "select stale, dead_reason from rdq.snooze_many(" + CLAIMS + ", ?::text[]::interval[], ?::text[])",
+        Attempt.ids(group), tokens, tokens,
+        snoozes.stream().map(each -> String.format(Locale.ROOT, "%f seconds", Sql.seconds(each.delay()))).toArray(String[]::new),
+        snoozes.stream().map(Outcome.Snoozed::reason).toArray(String[]::new)).iterator();
+    group.forEach(attempt -> observer.ended(attempt, verdicts.next()));
+  }
+
+  /**
+   * Returns an error that says what to do, if the schema or the role's grants lack a function of checkpoints or snoozes. It
+   * has no cause, because the history would show that one's message.
+   */
+  static Optional<SQLException> needsUpgrade(SQLException error) {
+    if (!String.valueOf(error.getSQLState()).matches("42883|42501")) {
+      return Optional.empty();
+    }
+    return Optional.of(new SQLException("checkpoints and snoozes need revision 29 of the schema, and a grant of their functions:"
+        + " run rdq-runner migrate, and give this role the capability worker with rdq.grant_access ("
+        + new RdqException(error).getMessage() + ")", error.getSQLState()));
   }
 
   /** Returns the seconds until a task is due, which are negative if it is overdue, and infinite if none waits. */

@@ -14,11 +14,13 @@ import rdq.internal.Running;
 final class Dispatcher implements AutoCloseable {
   private final Settings settings;
   private final Runnable changed;
+  private final Checkpoints checkpoints;
   private final ExecutorService threads = Executors.newCachedThreadPool(daemons("rdq-handler"));
   private final ScheduledThreadPoolExecutor timer = new ScheduledThreadPoolExecutor(1, daemons("rdq-timer"));
 
   /** Calls {@code changed} whenever a handler has ended or timed out. */
-  Dispatcher(Settings settings, Runnable changed) {
+  Dispatcher(Settings settings, Checkpoints checkpoints, Runnable changed) {
+    this.checkpoints = checkpoints;
     this.settings = settings;
     this.changed = changed;
     timer.setRemoveOnCancelPolicy(true);
@@ -55,7 +57,8 @@ final class Dispatcher implements AutoCloseable {
     var running = new Running(task.id(), task.queue(), task.handler(), task.lane().orElse(null), task.payload().clone(),
         task.redriveCount() > 0, task.headers().getOrDefault(Running.HANDED_BY, ""));
     try {
-      attempt.run(() -> running.during(from(0, attempt, body)::run), () -> timeout == null ? null : timer.schedule(() -> {
+      Rdq.Work handler = () -> running.during(from(0, attempt, body)::run);
+      attempt.run(handler, checkpoints, () -> timeout == null ? null : timer.schedule(() -> {
         attempt.timeOut(timeout);
         changed.run();
       }, timeout.toMillis(), TimeUnit.MILLISECONDS));

@@ -52,6 +52,7 @@ final class Exchanger implements Runnable {
   private final Session session;
   private final Calls calls;
   private final Observer observer;
+  private final Checkpoints checkpoints;
   private final Dispatcher dispatcher;
   private final Renewer renewer;
   private final Listener listener;
@@ -77,7 +78,8 @@ final class Exchanger implements Runnable {
     served = new HashSet<>(List.of(settings.queues()));
     observer = new Observer(settings);
     calls = new Calls(session, settings, served, observer);
-    dispatcher = new Dispatcher(settings, signal::raise);
+    checkpoints = new Checkpoints(settings);
+    dispatcher = new Dispatcher(settings, checkpoints, signal::raise);
     renewer = new Renewer(settings, held);
     listener = new Listener(settings, () -> {
       notified.set(true);
@@ -116,7 +118,7 @@ final class Exchanger implements Runnable {
     List<Thread> helpers = List.of(
         Dispatcher.daemons("rdq-renewer").newThread(renewer), Dispatcher.daemons("rdq-listener").newThread(listener));
     boolean interrupted = false;
-    try (session; dispatcher) {
+    try (session; checkpoints; dispatcher) {
       helpers.forEach(Thread::start);
       while (true) {
         // Both are read before the turn, so that each step of a shutdown gets a whole one.
@@ -259,10 +261,11 @@ final class Exchanger implements Runnable {
   }
 
   private boolean goesApart(Attempt attempt) {
-    return attempt.outcome() instanceof Outcome.Released || refused.containsKey(attempt);
+    Outcome next = attempt.outcome();
+    return next instanceof Outcome.Released || next instanceof Outcome.Snoozed || refused.containsKey(attempt);
   }
 
-  /** Sends releases, in a call for each reason, and the reports that were refused, each in a call of its own. */
+  /** Sends snoozes in one call, releases in a call for each reason, and each refused report in a call of its own. */
   private void reportApart() throws SQLException {
     var groups = new HashMap<Object, List<Attempt>>();
     for (Attempt attempt : held) {
@@ -272,7 +275,8 @@ final class Exchanger implements Runnable {
         held.remove(attempt);
         claimAt = 0;
       } else if (goesApart(attempt) && now() >= refused.getOrDefault(attempt, 0L)) {
-        groups.computeIfAbsent(refused.containsKey(attempt) ? attempt : attempt.outcome(), key -> new ArrayList<>()).add(attempt);
+        Object call = attempt.outcome() instanceof Outcome.Snoozed ? Outcome.Snoozed.class : attempt.outcome();
+        groups.computeIfAbsent(refused.containsKey(attempt) ? attempt : call, key -> new ArrayList<>()).add(attempt);
       }
     }
     for (List<Attempt> group : groups.values()) {

@@ -35,7 +35,10 @@ final class Observer {
     }
     Task<?> task = attempt.task();
     String outcome = attempt.outcome() instanceof Outcome.Released ? "RELEASED" : "SUCCEEDED";
-    if (attempt.outcome() instanceof Outcome.Failed failed) {
+    if (attempt.outcome() instanceof Outcome.Snoozed snoozed) {
+      outcome = "RELEASED";
+      LOG.debug("Task {} has snoozed for {}", task.id(), snoozed.delay());
+    } else if (attempt.outcome() instanceof Outcome.Failed failed) {
       outcome = "FAILED";
       Object type = failed.failure().get("type");
       if (settings.logErrors()) {
@@ -61,6 +64,9 @@ final class Observer {
   private void measure(Attempt attempt, String outcome, Verdict verdict) {
     Task<?> task = attempt.task();
     add(task, "rdq_attempts_total", Map.of("outcome", outcome, "error_class", Objects.toString(verdict.errorClass(), "")), 1);
+    if (attempt.outcome() instanceof Outcome.Snoozed && verdict.deadReason() != null) {
+      add(task, "rdq_dead_letters_total", Map.of("reason", verdict.deadReason()), 1);
+    }
     if (verdict.stale() || outcome.equals("RELEASED")) {
       return;
     }

@@ -13,23 +13,31 @@ final class OwnConnections {
   private OwnConnections() {}
 
   static Connection open(DataSource source) throws SQLException {
+    return areBeside(source) ? Hikari.beside(source) : source.getConnection();
+  }
+
+  /** Tells whether connections are opened beside this source, and not borrowed from it. */
+  static boolean areBeside(DataSource source) {
     // By name, because Hikari may be missing.
     for (Class<?> type = source.getClass(); type != null; type = type.getSuperclass()) {
       if (type.getName().equals("com.zaxxer.hikari.HikariDataSource")) {
-        return Hikari.beside(source);
+        return Hikari.hasKnownLogin(source);
       }
     }
-    return source.getConnection();
+    return false;
   }
 
   private static final class Hikari {
+    static boolean hasKnownLogin(DataSource source) {
+      var pool = (HikariDataSource) source;
+      return pool.getDataSourceClassName() == null && (pool.getDataSource() != null || pool.getJdbcUrl() != null);
+    }
+
     /** Reads the settings each time, because a password may have been rotated. */
     static Connection beside(DataSource source) throws SQLException {
       var pool = (HikariDataSource) source;
       DataSource plain = pool.getDataSource();
-      if (pool.getDataSourceClassName() != null || plain == null && pool.getJdbcUrl() == null) {
-        return pool.getConnection();
-      } else if (plain == null) {
+      if (plain == null) {
         var properties = new Properties();
         properties.put("loginTimeout", "30");
         properties.putAll(pool.getDataSourceProperties());

@@ -4,11 +4,13 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import javax.sql.DataSource;
+import rdq.JsonCodec;
 
 /** What a builder has collected. The data source is the worker's own. Timeout, code version and metrics may be null. */
 record Settings(
     DataSource dataSource, Map<Route, Body> bodies, List<Middleware> middleware, String name, String codeVersion,
-    int concurrency, Duration pollInterval, Duration timeout, Duration grace, boolean logErrors, Metrics metrics) {
+    int concurrency, Duration pollInterval, Duration timeout, Duration grace, boolean logErrors, Metrics metrics,
+    JsonCodec codec) {
 
   String[] queues() {
     return bodies.keySet().stream().map(Route::queue).distinct().sorted().toArray(String[]::new);

@@ -1,13 +1,19 @@
 package rdq.worker;
 
 import java.sql.Connection;
+import java.util.Optional;
 import java.util.concurrent.CancellationException;
 
 /** What a handler can ask of its worker. */
 public interface TaskContext {
-  /** Returns a context that is never cancelled and completes nothing, for a test without a database. */
+  /**
+   * Returns a context that is never cancelled and completes nothing, for a test without a database. It keeps the very object
+   * of the last checkpoint, unchecked, so call the handler with the same context again to see it resume.
+   */
   static TaskContext none() {
     return new TaskContext() {
+      private volatile Object checkpoint;
+
       @Override
       public boolean isCancelled() {
         return false;
@@ -15,6 +21,16 @@ public interface TaskContext {
 
       @Override
       public void complete(Connection connection) {}
+
+      @Override
+      public <T> Optional<T> loadCheckpoint(Class<T> type) {
+        return Optional.ofNullable(Checkpoints.boxed(type).cast(checkpoint));
+      }
+
+      @Override
+      public void saveCheckpoint(Object value) {
+        checkpoint = value;
+      }
     };
   }
 
@@ -46,4 +62,28 @@ public interface TaskContext {
    * @see Worker.Builder#handleInTransaction
    */
   void complete(Connection connection);
+
+  /**
+   * Returns the task's last checkpoint, and nothing only if it has none. A read that fails throws, as a save does.
+   *
+   * @throws IllegalArgumentException if the codec cannot decode it as this type
+   */
+  default <T> Optional<T> loadCheckpoint(Class<T> type) {
+    throw new UnsupportedOperationException(getClass().getName() + " does not implement loadCheckpoint");
+  }
+
+  /**
+   * Commits how far the task has got, as JSON of up to 64 KiB, for its later attempts. Null clears the checkpoint. Commit
+   * your own writes first, because the save joins no transaction. The step between the last save and a crash runs twice.
+   *
+   * <p>It works in a shutdown, also in an interrupted thread. If the save is refused, the last checkpoint stays.
+   *
+   * @throws CancellationException if this attempt no longer holds the task
+   * @throws IllegalArgumentException if JSON or PostgreSQL cannot hold the value
+   * @throws rdq.RdqException if the value is too large, or the database cannot be reached
+   * @throws rdq.PermanentException in a transactional handler, whose work is rolled back as a whole
+   */
+  default void saveCheckpoint(Object value) {
+    throw new UnsupportedOperationException(getClass().getName() + " does not implement saveCheckpoint");
+  }
 }

@@ -46,6 +46,7 @@ final class Transaction {
   }
 
   <T> void run(TransactionScope scope, TransactionalHandler<T> handler, Task<T> task) throws Exception {
+    attempt.markTransactional();
     for (int tries = 1; !begun; tries++) {
       attempt.stopClock();
       try {

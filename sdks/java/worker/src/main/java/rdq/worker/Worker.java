@@ -28,7 +28,8 @@ import rdq.internal.Names;
  *     .start();
  * }</pre>
  *
- * <p>It keeps three {@linkplain Builder#connections connections} while it runs, and outlasts any outage of the database.
+ * <p>It keeps three {@linkplain Builder#connections connections} while it runs, and up to four more if handlers use
+ * checkpoints. It outlasts any outage of the database.
  */
 public final class Worker implements AutoCloseable {
   private static final Logger LOG = LoggerFactory.getLogger(Worker.class);
@@ -273,7 +274,7 @@ public final class Worker implements AutoCloseable {
       String runner = name != null ? name
           : Calls.hostName() + ":" + ProcessHandle.current().pid() + ":" + UUID.randomUUID().toString().substring(0, 6);
       var worker = new Worker(new Settings(connections != null ? connections : dataSource, Map.copyOf(bodies),
-          List.copyOf(middleware), runner, codeVersion, concurrency, pollInterval, timeout, grace, logErrors, metrics));
+          List.copyOf(middleware), runner, codeVersion, concurrency, pollInterval, timeout, grace, logErrors, metrics, codec));
       if (shutdownHook) {
         Runtime.getRuntime().addShutdownHook(new Thread(worker::close, "rdq-shutdown"));
       }

@@ -1,0 +1,171 @@
+"""Takes the checkpoints and results of running handlers to the database.
+
+A call is one statement in autocommit, on a small pool of sessions that nothing else uses. So it
+delays no heartbeat, claim or report. A session connects only when all others are busy, and an
+attempt uses one at a time, so a task that somebody has locked holds up no other.
+
+Each call can be repeated, and the claim token fences it. So it waits through an outage: a handler
+that failed instead would repeat the item that it has just done.
+"""
+
+import asyncio
+import logging
+import os
+import threading
+import time
+from collections import deque
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from typing import Final
+
+import psycopg
+
+from rdq_runner.database.configuration_errors import lacks_function, missing_function
+from rdq_runner.database.functions import SavedValueCall
+from rdq_runner.database.rows import Claim
+from rdq_runner.database.sessions import Database, Session, is_outage
+from rdq_runner.tasks.outcomes import Cancelled, CheckpointRefused, Transient
+from rdq_runner.tasks.saved_values import ClaimLost, Store, refuse_fork
+from rdq_runner.tasks.shortages import DatabaseUnavailable
+from rdq_runner.tasks.task import Cancellation
+from rdq_runner.text.logs import LogThrottle, log
+
+MOST_SESSIONS: Final = 8
+
+_LOST_CLAIM: Final = "RD004"
+_BAD_VALUE: Final = ("RD002", "RD006")
+
+
+class SessionPool:
+    """The sessions on which the handlers of one runner save. Safe for threads."""
+
+    def __init__(self, database: Database) -> None:
+        self.pid = os.getpid()
+        self.threads = ThreadPoolExecutor(MOST_SESSIONS, "rdq-checkpoint")
+        """For coroutines, which may be using all threads of their loop's own executor."""
+        self._patience = database.tuning.checkpoint_seconds
+        self._idle = deque(
+            Session(database, "checkpoints", quiet=True) for _ in range(MOST_SESSIONS)
+        )
+        self._free = threading.Semaphore(MOST_SESSIONS)
+        self._lock = threading.Lock()
+        self.stopped = threading.Event()
+        self._log_throttle = LogThrottle()
+
+    def call(
+        self, function: SavedValueCall, claim: Claim, arguments: Sequence[str | None]
+    ) -> str | None:
+        """Call a function, and try again while the database is unavailable or the task is locked.
+
+        :raises psycopg.Error: waiting would not help.
+        :raises Cancelled: it has not helped, or the runner has stopped.
+        """
+        until, pause = time.monotonic() + self._patience, 0.0
+        while not self.stopped.wait(pause):
+            try:
+                with self._session() as session:
+                    return _call_or_reconnect(session, function, claim, arguments)
+            except psycopg.Error as error:
+                if not _may_pass(error):
+                    raise
+                reason, pause = str(error).partition("\n")[0], session.pause
+            if time.monotonic() >= until:
+                raise DatabaseUnavailable(f"rdq.{function} did not get through: {reason}")
+            if self._log_throttle.allows(function):
+                fields = {"task": claim.task_id, "function": function, "reason": reason}
+                log(logging.WARNING, "handler waits for the database", **fields)
+        raise Cancelled("the runner has stopped")
+
+    def stop(self) -> None:
+        """End the waits, and close each session as soon as it is idle."""
+        with self._lock:
+            self.stopped.set()
+            for session in self._idle:
+                session.close()
+        self.threads.shutdown(wait=False)
+
+    @contextmanager
+    def _session(self) -> Iterator[Session]:
+        """Lend a session, and prefer a connected one: the server may admit no more."""
+        with self._free:
+            with self._lock:
+                if self.stopped.is_set():  # no watchdog would limit the call
+                    raise Cancelled("the runner has stopped")
+                session = self._idle.pop()
+            try:
+                yield session
+            except BaseException as error:
+                if not isinstance(error, psycopg.Error):
+                    session.close()  # as after gevent's Timeout, an answer may be outstanding
+                raise
+            finally:
+                with self._lock:
+                    if self.stopped.is_set():
+                        session.close()
+                    if session.is_connected:
+                        self._idle.append(session)
+                    else:
+                        self._idle.appendleft(session)
+
+
+class DatabaseStore(Store):
+    """The store of a claimed task. It has no `Lease`, since that cycle would keep the payload."""
+
+    def __init__(self, pool: SessionPool, claim: Claim, cancellation: Cancellation) -> None:
+        self._pool = pool
+        self._claim = claim
+        self._cancellation = cancellation
+        self._lock = threading.Lock()
+
+    def call(self, function: SavedValueCall, *arguments: str | None) -> str | None:
+        """Make the call in this thread."""
+        refuse_fork(self._pool.pid)
+        try:
+            with self._lock:
+                return self._pool.call(function, self._claim, arguments)
+        except psycopg.Error as error:
+            if error.sqlstate == _LOST_CLAIM:
+                self._cancellation.set()
+            refusal = _for_handler(function, error)
+        raise refusal  # without the error as its context, which may quote the value
+
+    async def call_async(self, function: SavedValueCall, *arguments: str | None) -> str | None:
+        """Make the call in another thread, after those that this attempt has begun earlier."""
+        refuse_fork(self._pool.pid)
+        async with self._turn():
+            if self._pool.stopped.is_set():
+                raise Cancelled("the runner has stopped")
+            return await asyncio.wrap_future(
+                self._pool.threads.submit(self.call, function, *arguments)
+            )
+
+
+def _call_or_reconnect(
+    session: Session, function: SavedValueCall, claim: Claim, arguments: Sequence[str | None]
+) -> str | None:
+    """Call a function, and again at once if the connection may have broken while it was idle."""
+    was_connected = session.is_connected
+    try:
+        with session.functions() as rdq:
+            return rdq.saved_value(function, claim, arguments)
+    except psycopg.Error:
+        if session.is_connected or not was_connected:
+            raise
+    return _call_or_reconnect(session, function, claim, arguments)
+
+
+def _may_pass(error: psycopg.Error) -> bool:
+    return is_outage(error) and not lacks_function(error)
+
+
+def _for_handler(function: SavedValueCall, error: psycopg.Error) -> Exception:
+    """Return the exception that a handler gets if the database refuses a call."""
+    if error.sqlstate == _LOST_CLAIM:
+        return ClaimLost("this attempt no longer holds the task")
+    if lacks_function(error):
+        return Transient(missing_function(function))
+    if isinstance(error, psycopg.DataError):  # such as a character that its encoding lacks
+        return CheckpointRefused(f"the database cannot store the value: {type(error).__name__}")
+    kind = CheckpointRefused if error.sqlstate in _BAD_VALUE else Transient
+    return kind(". ".join(filter(None, (error.diag.message_primary, error.diag.message_hint))))

@@ -1,0 +1,187 @@
+"""Gives each attempt a scope of its own, and sends an event if the database says that it was last.
+
+That is known only after the report, in another thread. The hook there has the attempt's context
+variables, and so its scope. A scope cannot leave a child process, so a child builds the event of
+each failure, and the runner decides whether to send it.
+"""
+
+import json
+from contextlib import ExitStack
+from contextvars import ContextVar
+from functools import cache, partial
+from typing import Any, Final
+
+import sentry_sdk
+from sentry_sdk.integrations import Integration
+from sentry_sdk.scope import Scope, use_isolation_scope
+from sentry_sdk.serializer import serialize
+from sentry_sdk.utils import capture_internal_exceptions
+
+from rdq_runner.handlers import Handlers, integrations, prepend_hooks
+from rdq_runner.sentry.scrubbing import scrubbed
+from rdq_runner.tasks.attempt_context import context_of, keep_context, notes_of
+from rdq_runner.tasks.reports import Report
+from rdq_runner.tasks.task import Task
+from rdq_runner.text.logs import LOGGER
+
+# The note with a child's event as JSON. It is None if Sentry's settings have dropped the event.
+_CHILD_EVENT: Final = "sentry_event"
+_has_scope: Final = ContextVar("rdq_has_sentry_scope", default=False)
+
+
+class RdqIntegration(Integration):
+    """Sends Sentry one event for each failure that makes a dead letter::
+
+        sentry_sdk.init(dsn, integrations=[RdqIntegration()])
+
+    It applies to the runners that are created after that call, and has the limits of
+    `Handlers.after`. Retries, snoozes and the failed attempts of recovery send nothing.
+
+    - **The event** has the exception with its stack, and the user, tags and breadcrumbs of that
+      attempt. Its transaction is the handler. rdq adds the tags ``rdq.task_id``, ``rdq.handler``,
+      ``rdq.queue``, ``rdq.attempt_no`` and ``rdq.dead_reason``.
+    - **Removed** are local variables, command lines, the parameters of queries, and all of a URL
+      but its scheme and host. That holds too for the events that a handler sends itself, and for
+      those of the runner's log. Sentry's spans and logs are not events, and stay as they are.
+    - **Messages** of exceptions and of your own breadcrumbs are sent, with their URLs cut. If
+      they may quote personal data, remove them in ``before_send``.
+    - **A timeout, a callback or a child that died** has no stack. Its events are grouped by
+      handler and error type. A child that timed out or died takes its breadcrumbs with it.
+    - **A child process** hands its event to the runner, so ``before_send`` gets no ``exc_info``.
+      Options such as ``ignore_errors`` and ``before_breadcrumb`` apply to it only if importing
+      the handler calls ``init``.
+    """
+
+    identifier = "rdq"
+    _base_scope: Scope | None = None
+
+    @staticmethod
+    def setup_once() -> None:
+        """Called by ``sentry_sdk.init``."""
+        integrations.append(_instrument)
+        # The processors of a scope run after those of the integrations, which add sys.argv.
+        sentry_sdk.get_global_scope().add_event_processor(_process_log_event)
+
+
+def _active() -> RdqIntegration | None:
+    found = sentry_sdk.get_client().get_integration(RdqIntegration)
+    return found if isinstance(found, RdqIntegration) else None
+
+
+def _instrument(handlers: Handlers) -> None:
+    if integration := _active():
+        # Attempts begin without context variables, and would lack the tags that were set at start.
+        integration._base_scope = sentry_sdk.get_isolation_scope().fork()
+        integration._base_scope.clear_breadcrumbs()
+        prepend_hooks(handlers, around=_AROUND, after=_send_last_failure)
+        # Django's settings import this module before LOGGING disables the loggers that exist.
+        LOGGER.disabled = False
+
+
+class _AttemptScope:
+    """The block in which Sentry's events and breadcrumbs belong to one attempt."""
+
+    def __init__(self, task: Task) -> None:
+        self._task = task
+        self._stack = ExitStack()
+
+    def __enter__(self) -> None:
+        task, integration = self._task, _active()
+        base = integration and integration._base_scope
+        scope = (base or sentry_sdk.get_isolation_scope()).fork()
+        scope.set_new_propagation_context()
+        scope.set_tag("rdq.task_id", str(task.id))
+        scope.set_tag("rdq.handler", task.handler)
+        scope.set_tag("rdq.queue", task.queue)
+        scope.set_tag("rdq.attempt_no", str(task.attempt_no))
+        scope.add_event_processor(partial(_process_attempt_event, str(task.id), task.handler))
+        self._stack.enter_context(use_isolation_scope(scope))
+        _has_scope.set(True)
+        keep_context(task)  # a later hook may fail, so that the handler never begins
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        self._stack.close()
+
+
+class _ChildScope(_AttemptScope):
+    """The same in a child process, where it also builds the event of a failure."""
+
+    def __enter__(self) -> None:
+        super().__enter__()
+        if not sentry_sdk.get_client().is_active():
+            sentry_sdk.get_isolation_scope().set_client(_offline_client())
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        if error is not None:
+            with capture_internal_exceptions():
+                context_of(self._task).run(self._build_event, error)
+        super().__exit__(kind, error, traceback)
+
+    def _build_event(self, error: BaseException) -> None:
+        events: list[Any] = []
+        with sentry_sdk.new_scope() as scope:
+            # This processor is the last. It returns None, so that nothing is sent from here.
+            scope.add_event_processor(lambda event, _: events.append(event))
+            sentry_sdk.capture_exception(error)
+        text = json.dumps(serialize(events[0]), default=str) if events else None
+        notes_of(self._task)[_CHILD_EVENT] = text
+
+
+class _Around:
+    """The hook around attempts. Pickled for a child process, it becomes `_ChildScope`."""
+
+    def __call__(self, task: Task) -> _AttemptScope:
+        return _AttemptScope(task)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return partial, (_ChildScope,)
+
+
+_AROUND: Final = _Around()
+
+
+@cache
+def _offline_client() -> sentry_sdk.Client:
+    """Return a client that sends nothing. Without any client, Sentry drops breadcrumbs."""
+    return sentry_sdk.Client(dsn="", auto_enabling_integrations=False)
+
+
+def _send_last_failure(task: Task, report: Report) -> None:
+    if not (report.dead_reason and _active()):
+        return
+    tags, notes = {"rdq.dead_reason": report.dead_reason}, notes_of(task)
+    with ExitStack() as stack:
+        if not _has_scope.get():  # no handler has run in this process
+            stack.enter_context(_AttemptScope(task))
+        if report.error is not None:
+            sentry_sdk.capture_exception(report.error, tags=tags)
+        elif _CHILD_EVENT not in notes:
+            sentry_sdk.capture_event(_event_without_stack(task, report), tags=tags)
+        elif text := notes[_CHILD_EVENT]:
+            event = json.loads(text)
+            sentry_sdk.capture_event(event, tags=event.get("tags", {}) | tags)
+
+
+def _event_without_stack(task: Task, report: Report) -> Any:
+    return {
+        "level": "error",
+        "exception": {"values": [{"type": report.error_type, "value": report.message}]},
+        "fingerprint": ["rdq", task.handler, report.error_type],
+    }
+
+
+def _process_attempt_event(task_id: str, handler: str, event: Any, hint: Any) -> Any:
+    record = hint.get("log_record")
+    # Django logs the death of its task as an error, which `_send_last_failure` has sent already.
+    if record and record.funcName == "log_task_finished" and task_id in record.args:
+        return None
+    # sentry-sdk 3 would name the transaction after the last query, a span without a parent.
+    return scrubbed(event) | {"transaction": handler, "transaction_info": {"source": "task"}}
+
+
+def _process_log_event(event: Any, hint: Any) -> Any:
+    """Scrub an event of the runner's log, and group it whatever task or queue it names."""
+    name = getattr(hint.get("log_record"), "rdq_event", None)
+    if name is None or not _active():
+        return event
+    return scrubbed(event) | {"fingerprint": ["rdq", name]}

@@ -1,0 +1,63 @@
+"""Removes from an event what Sentry collects by itself, and may be a payload or a secret.
+
+It works on the event, because the options for this differ between sentry-sdk 2 and 3, and would
+apply to the rest of the application too.
+"""
+
+import re
+from collections.abc import Mapping
+from datetime import datetime
+from typing import Any, Final
+
+from sentry_sdk.utils import AnnotatedValue, safe_repr
+
+# The user, tags and contexts are not among these, because the application has chosen them.
+_COLLECTED: Final = ("exception", "threads", "breadcrumbs", "logentry", "message", "extra")
+_DROPPED_KEYS: Final = ("vars", "sys.argv")
+# Deeper than any stack frame lies. It ends a structure that contains itself.
+_MAX_DEPTH: Final = 10
+
+# As rdq._without_paths(). The secret of a webhook is often its path.
+_URL: Final = re.compile(r"""(://)(?:[^/?#\s]*@)?([^/?#\s'"]*)(?:([/?#])\S*[^\s'",)])?""")
+# urllib3 names a path without its host, in its errors and when it logs a retry.
+_URLLIB3_PATH: Final = re.compile(r"""(url: /|url='/|\)': /)\S+""")
+# A string of SQL, or a command of MongoDB.
+_QUERY_VALUE: Final = re.compile(r"'[^']*'|\{.*", re.DOTALL)
+_HTTP_KEYS: Final = (
+    *("url", "http.method"),  # sentry-sdk 2
+    *("url.full", "http.request.method"),  # sentry-sdk 3
+    "http.response.status_code",
+)
+
+
+def scrubbed(event: dict[str, Any]) -> dict[str, Any]:
+    """Return a copy of an event without local variables, arguments and the paths of URLs."""
+    event = event | {key: _scrubbed(event[key], _MAX_DEPTH) for key in _COLLECTED if key in event}
+    for breadcrumb in event.get("breadcrumbs", {}).get("values", ()):
+        _remove_arguments(breadcrumb)
+    return event
+
+
+def _scrubbed(value: object, depth: int) -> Any:
+    if value is None or isinstance(value, int | float | datetime | AnnotatedValue):
+        return value
+    if depth == 0:
+        return None
+    if isinstance(value, Mapping):
+        return {k: _scrubbed(v, depth - 1) for k, v in value.items() if k not in _DROPPED_KEYS}
+    if isinstance(value, list | tuple):
+        return [_scrubbed(each, depth - 1) for each in value]
+    text = value if isinstance(value, str) else safe_repr(value)
+    return _URLLIB3_PATH.sub(r"\1", _URL.sub(r"\1\2\3", text))
+
+
+def _remove_arguments(breadcrumb: dict[str, Any]) -> None:
+    """Let a breadcrumb of Sentry's own integrations say what was called, but not with what."""
+    message, data = str(breadcrumb.get("message")), breadcrumb.get("data") or {}
+    match breadcrumb.get("category"):
+        case "httplib":
+            breadcrumb["data"] = {key: data[key] for key in _HTTP_KEYS if key in data}
+        case "query":
+            breadcrumb.update(message=_QUERY_VALUE.sub("?", message), data={})
+        case "redis" | "subprocess":
+            breadcrumb.update(message=message.partition(" ")[0], data={})

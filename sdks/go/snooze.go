@@ -1,0 +1,72 @@
+package rdq
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+const (
+	longestSnooze = 365 * 24 * time.Hour
+	// An error of this class tells rdq.hand_over to store no failure.
+	classSnoozed Class = "SNOOZED"
+)
+
+// Snooze returns an error that ends the attempt without a failure, and makes the same task due after
+// the delay. The history shows the reason, which may be empty, to every viewer of the queue.
+//
+// It spends no attempt. But a task becomes a dead letter if it snoozes past its deadline, or more than
+// 1,000 times. A negative delay counts as zero, and one over 365 days gives [ErrInvalidArgument].
+func Snooze(delay time.Duration, reason string) error {
+	if delay > longestSnooze {
+		return invalid("the delay of a snooze is %v, and the limit is 365 days", delay)
+	}
+	return &snooze{max(delay, 0), storable(reason)}
+}
+
+// Snoozed tells tests and middleware whether a worker takes an error for a [Snooze], and for how long.
+//
+// A snooze may be wrapped, but not in [Permanent]. Joined errors are one only if all of them are, so
+// that no failure is hidden, and then the longest counts.
+func Snoozed(err error) (delay time.Duration, ok bool) {
+	if s := snoozeIn(err); s != nil {
+		return s.delay, true
+	}
+	return 0, false
+}
+
+type snooze struct {
+	delay  time.Duration
+	reason string
+}
+
+func (s *snooze) Error() string { return fmt.Sprintf("rdq: snoozed for %v", s.delay) }
+
+// snoozeIn returns the snooze that an error stands for, or nil.
+func snoozeIn(err error) *snooze {
+	// The Unwrap of a nil pointer may panic, and such an error is a failure.
+	defer func() { _ = recover() }()
+	var longest *snooze
+	var onlySnoozes func(err error, depth int) bool
+	onlySnoozes = func(err error, depth int) bool {
+		if s, ok := err.(*snooze); ok {
+			if longest == nil || s.delay > longest.delay {
+				longest = s
+			}
+			return true
+		}
+		if m, ok := err.(*marked); ok && m.says.Class == ClassPermanent || depth >= mostLinks {
+			return false
+		}
+		inner := wrapped(err)
+		if nameOf(err) == "fmt.wrapErrors" && len(inner) > 1 && nameOf(inner[0]) == "errors.errorString" {
+			// In fmt.Errorf("%w: %w", ErrNotReady, err), the first is only a label.
+			inner = inner[1:]
+		}
+		return len(inner) > 0 && !slices.ContainsFunc(inner, func(err error) bool { return !onlySnoozes(err, depth+1) })
+	}
+	if err == nil || !onlySnoozes(err, 0) {
+		return nil
+	}
+	return longest
+}

@@ -1,0 +1,158 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import {
+  CancelledError,
+  loadCheckpoint,
+  type Metrics,
+  PermanentError,
+  saveCheckpoint,
+  SnoozeError,
+  snoozeIn,
+} from "rdq";
+import { testContext } from "rdq/testing";
+import {
+  gate,
+  hasStatus,
+  HOUR_MS,
+  newTable,
+  newType,
+  newWorker,
+  outcomes,
+  pool,
+  rdq,
+  rows,
+  start,
+  until,
+} from "./support.js";
+
+const SAVED = "select value from rdq.saved_value where task_id = $1";
+
+async function hoursUntilDue(id: string): Promise<number> {
+  return Math.round((Number((await rdq.envelope(id)).nextAttemptAt) - Date.now()) / HOUR_MS);
+}
+
+test("a checkpoint outlives a failure, a snooze and a broken connection", async (t) => {
+  const type = await newType({ backoff_base: 0 });
+  const { id } = await rdq.submit(type, 1);
+  const seen: unknown[] = [];
+  const note = (error: unknown) =>
+    seen.push(error instanceof CancelledError ? "lost" : (error as { code: string }).code);
+  const worker = newWorker({ connection: { application_name: id }, graceMs: HOUR_MS });
+  worker.handle(type, async ({ attemptNo }, context) => {
+    seen.push(await loadCheckpoint(context));
+    if (attemptNo === 1) {
+      const own = "application_name = $1 and query like '%load_checkpoint%'";
+      seen.push(await rows(`select pg_terminate_backend(pid) from pg_stat_activity where ${own}`, id));
+    }
+    await Promise.all([saveCheckpoint(context, "earlier"), saveCheckpoint(context, attemptNo)]);
+    if (attemptNo < 3) throw attemptNo === 1 ? new Error("down") : new SnoozeError(300);
+    // Only the spaces of a jsonb make this too large.
+    await saveCheckpoint(context, Array(30_000).fill(0)).catch(note);
+    await rows("select rdq.cancel($1::uuid)", id);
+    await saveCheckpoint(context, 0).catch(note);
+    await loadCheckpoint(context).catch(note);
+  });
+  const stop = start(t, worker);
+  await until(() => hasStatus(id, "DEAD"));
+  await stop();
+  assert.deepEqual(seen, [undefined, [[true]], 1, 2, "RD006", "lost", "lost"]);
+  assert.deepEqual(await rows(SAVED, id), [[3]]);
+});
+
+test("handlers that outlast a shutdown still save and snooze", async (t) => {
+  const type = await newType();
+  // They are more than the connections for checkpoints.
+  const tasks = await rdq.submitMany(
+    type,
+    Array.from({ length: 5 }, () => ({ payload: 1 })),
+  );
+  const stopped = gate();
+  let running = 0;
+  const worker = newWorker().handle(type, async (_, context) => {
+    running++;
+    await stopped.opened;
+    await saveCheckpoint(context, context.signal.aborted);
+    throw new SnoozeError(2 * HOUR_MS);
+  });
+  const stop = start(t, worker);
+  await until(() => running === tasks.length);
+  await stop();
+  stopped.open();
+  for (const { id } of tasks) {
+    await until(() => hasStatus(id, "PENDING"));
+    assert.deepEqual([await rows(SAVED, id), await hoursUntilDue(id)], [[[true]], 2]);
+  }
+});
+
+test("a transactional handler rolls back at a snooze, and has no checkpoint", async () => {
+  const [type, table] = [await newType(), await newTable()];
+  const { id } = await rdq.submit(type, 1, { maxAttempts: 1 });
+  await rdq.submit(type, 2, { giveUpAt: new Date(Date.now() + HOUR_MS) });
+  const [log, samples]: [string[], string[]] = [[], []];
+  const metrics: Metrics = (name, labels) => void samples.push(labels.outcome ?? labels.reason ?? name);
+  await newWorker({ metrics, logErrors: true }, log)
+    .handleInTransaction(type, pool, async ({ payload }, context, client) => {
+      await client.query(`insert into ${table} values ($1)`, [payload]);
+      await assert.rejects(saveCheckpoint(context, 1), /rolls back/);
+      throw new Error("wrapped", { cause: new SnoozeError(2 * HOUR_MS, "private\0") });
+    })
+    .runUntilIdle();
+  const [attempt] = (await rdq.envelope(id)).attempts;
+  assert.deepEqual([attempt?.errorType, attempt?.message, await hoursUntilDue(id)], ["SNOOZED", "private\uFFFD", 2]);
+  assert.deepEqual(await rows(`select from ${table}`), []);
+  assert.deepEqual(samples.sort(), ["DEADLINE", "RELEASED", "RELEASED"]);
+  assert.match(log.join(), /dead letter/);
+  assert.doesNotMatch(log.join(), /Attempt failed|Handed back|private/);
+});
+
+test("a first call that snoozes is a delayed task, unless its callback runs", async () => {
+  const type = await newType();
+  const error = new SnoozeError(2 * HOUR_MS);
+  const work = () => Promise.reject(error);
+  for (const task of [await rdq.guard(type, 1, work), ...(await rdq.submitMany(type, [{ payload: 2, error }]))]) {
+    assert.ok(task);
+    assert.deepEqual([await outcomes(task.id), await hoursUntilDue(task.id)], [[], 2]);
+  }
+  const { id } = await rdq.submit(type, 3);
+  await rows(
+    "select rdq.claim(array[$1], 'elsewhere'), rdq.set_endpoint($1, 'work', 'https://shop.example')",
+    type.queue,
+  );
+  await assert.rejects(rdq.guard(type, 3, work, { id }), SnoozeError);
+});
+
+test("a snooze hides no failure, and has a delay that can be stored", () => {
+  const short = new SnoozeError(-1);
+  assert.equal(snoozeIn(new AggregateError([new SnoozeError(5), short]))?.delayMs, 5);
+  assert.equal(snoozeIn(new AggregateError([short, new Error("down")])), undefined);
+  assert.equal(snoozeIn(new PermanentError("no", { cause: short })), undefined);
+  for (const delayMs of [NaN, 366 * 24 * HOUR_MS]) assert.throws(() => new SnoozeError(delayMs), RangeError);
+});
+
+test("what cannot be stored is refused without being quoted", async () => {
+  const [context, kept] = [testContext(), ["\\u0000 💳", 2n ** 63n + 1n]];
+  await saveCheckpoint(context, kept);
+  for (const value of [undefined, NaN, new Set(), "secret\\\0", "secret\ud800", "secret".repeat(11_000)]) {
+    await assert.rejects(saveCheckpoint(context, value), { message: /^the checkpoint (?!.*secret)/ });
+  }
+  assert.deepEqual(await loadCheckpoint({ ...context }), kept);
+  await saveCheckpoint(context, null);
+  assert.equal(await loadCheckpoint(context), undefined);
+  const { signal, stopping, complete } = context;
+  await assert.rejects(loadCheckpoint({ signal, stopping, complete }), /testContext/);
+});
+
+test("without the grants, a save and a snooze fail and say what to do", async (t) => {
+  const type = await newType({ max_attempts: 1 });
+  const role = type.queue.replaceAll("-", "");
+  await pool.query(`create role ${role}; select rdq.grant_access('${role}', 'worker');
+    revoke all on function rdq.save_checkpoint, rdq.snooze_many from ${role}`);
+  t.after(() => pool.query(`select rdq.revoke_access('${role}', 'worker'); drop role ${role}`));
+  const tasks = await rdq.submitMany(type, [{ payload: "save" }, { payload: "snooze" }]);
+  await newWorker({ connection: { options: `-c role=${role}` } })
+    .handle(type, ({ payload }, context) =>
+      payload === "save" ? saveCheckpoint(context, 1) : Promise.reject(new SnoozeError(0)),
+    )
+    .runUntilIdle();
+  for (const { id } of tasks) assert.match(String((await rdq.envelope(id)).dead?.message), /rdq-runner migrate/);
+});

@@ -1,0 +1,56 @@
+-- Overdue: since when the tasks in the lanes of a queue are late.
+--
+-- In a strict lane, the tasks behind one that snoozes may be due for days, and nothing is wrong. They are late only
+-- from the end of that snooze, so an alert still fires if no worker takes the first task then, or if its attempt hangs.
+
+-- Returns that time, or null if no task is late. oldest_due_at is that of the oldest due ticket in the queue's lanes.
+create or replace function rdq._lanes_due_since(settings rdq.queue, oldest_due_at timestamptz) returns timestamptz
+language plpgsql stable strict
+-- Runs with the settings of its callers.
+as $$
+declare
+  -- As many as lane_stats() looks at. Among more lanes, the oldest turns show those that wait for a worker.
+  most_lanes constant integer := 200;
+  lanes uuid[];
+begin
+  -- Reads one entry of due_in_lanes. The oldest ticket is the answer, unless it is behind a snooze.
+  if settings.lane_order <> 'strict' or rdq._head_snoozed_until(settings, (
+    select d.lane_id from rdq.due d
+    where d.queue = settings.queue and d.lane_id is not null and d.due_at >= oldest_due_at order by d.due_at limit 1
+  )) is null then
+    return oldest_due_at;
+  end if;
+  lanes := rdq._pending_lanes(settings.queue, most_lanes);
+  -- Reads one entry of due_by_lane for each lane, however many tasks wait there.
+  return least(case when cardinality(lanes) >= most_lanes then rdq._lanes_ready_since(settings) end, (
+    select min(late.since)
+    from unnest(lanes) lane (id)
+    cross join lateral (
+      select greatest(d.due_at, rdq._head_snoozed_until(settings, lane.id)) as since
+      from rdq.due d
+      where d.lane_id = lane.id and d.due_at between oldest_due_at and statement_timestamp()
+      order by d.due_at limit 1
+    ) late
+    where late.since <= statement_timestamp()
+  ));
+end
+$$;
+
+-- If the first task of a strict lane has snoozed in its last attempt, returns when it is due or was claimed again.
+create or replace function rdq._head_snoozed_until(settings rdq.queue, lane_id uuid) returns timestamptz
+language plpgsql stable strict
+-- Runs with the settings of its callers.
+as $$
+begin
+  return (
+    select ticket.since
+    from rdq._head_of(settings, lane_id) head
+    cross join lateral (
+      select d.life, d.due_at as since, d.has_history from rdq.due d where d.task_id = head.task_id
+      union all select l.life, l.claimed_at, l.attempt_no > 1 from rdq.lease l where l.task_id = head.task_id
+      limit 1
+    ) ticket
+    where ticket.has_history and exists (select from rdq._final_snooze(head.task_id, ticket.life))
+  );
+end
+$$;

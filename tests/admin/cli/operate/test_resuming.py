@@ -1,0 +1,107 @@
+"""Checkpoints and snoozes on the command line."""
+
+import json
+from contextlib import ExitStack
+
+import pytest
+from psycopg.conninfo import make_conninfo
+
+from tests.admin.cli.conftest import Rdq
+from tests.conftest import Connection
+from tests.sql.races.roles import Roles
+from tests.support.resuming import EXACT, snoozed, stuck
+
+SHOWING = [("task", "checkpoint"), ("task", "show"), ("dlq", "show")]
+
+
+@pytest.fixture(autouse=True)
+def _queue(db: Connection) -> None:
+    db.execute("""select rdq.create_queue('q', '{"ladder": ["1 hour"]}')""")
+
+
+def words(text: str) -> str:
+    return " ".join(text.split())
+
+
+def test_a_checkpoint_is_shown_with_all_its_digits_and_is_moved(rdq: Rdq, db: Connection) -> None:
+    task = stuck(db, "q")
+    for command in SHOWING:
+        shown = rdq(*command, str(task)[-8:]).stdout
+        assert EXACT in shown
+        assert "by attempt 1" in shown
+        assert f'"checkpoint": {EXACT}' in rdq(*command, task, "--json").stdout
+    moved = rdq("task", "checkpoint", task, "--set", "0", "--reason", "a bad address").stdout
+    assert f"is now 0; it was {EXACT}" in moved
+    assert "checkpoint 0" in words(rdq("dlq", "show", task).stdout)
+    assert "a bad address" in rdq("audit", "--task", task).stdout
+    cleared = json.loads(rdq("task", "checkpoint", task, "--clear", "--json").stdout)
+    assert (cleared["checkpoint"], cleared["saved_at"]) == (None, None)
+    assert "has no checkpoint" in rdq("task", "checkpoint", task).stdout
+    assert "checkpoint" not in rdq("task", "show", task).stdout
+
+
+def test_a_mistake_leaves_the_checkpoint_as_it_is(rdq: Rdq, db: Connection) -> None:
+    task = stuck(db, "q")
+    for value in "", "null", "secret", "NaN", r'{"a": "secret\u0000", "a": 1}', r'"secret\ud800"':
+        assert "secret" not in rdq("task", "checkpoint", task, "--set", value, exits=2).output
+    rdq("task", "checkpoint", task, "--set", "1", "--clear", exits=2)
+    rdq("task", "checkpoint", task, "--reason", "why", exits=2)
+    rdq("task", "checkpoint", str(task)[-8:], "--clear", exits=2)
+    large = json.dumps("x" * 65536)
+    assert "limit is 65536" in rdq("task", "checkpoint", task, "--set", large, exits=1).output
+    rdq("dlq", "redrive", task)
+    assert "PENDING" in rdq("task", "checkpoint", task, "--clear", exits=1).output
+    assert EXACT in rdq("task", "checkpoint", task).stdout
+
+
+def test_snoozes_are_named_and_bury_no_failure(rdq: Rdq, db: Connection) -> None:
+    task = snoozed(db, "q", 500)
+    _, failure, snoozes = rdq("dlq", "history", task).stdout.splitlines()
+    assert "BadAddress" in failure
+    assert words(snoozes).startswith("501 0 SNOOZED")
+    assert snoozes.endswith("(500 times, from attempt 2) not ready")
+    whole = json.loads(rdq("dlq", "history", task, "--json").stdout)
+    assert [row["outcome"] for row in whole] == ["FAILED"] + ["RELEASED"] * 500
+    assert "snoozed: not ready" in rdq("task", "list", "q", "PENDING").stdout
+    for command in SHOWING[1:]:
+        shown = words(rdq(*command, task).stdout)
+        assert "snoozed not ready (snooze 500)" in shown
+        assert "BadAddress" in shown
+
+
+def test_a_letter_that_died_waiting_is_not_blamed_on_a_failure(rdq: Rdq, db: Connection) -> None:
+    shown = words(rdq("dlq", "show", snoozed(db, "q", 1001)).stdout)
+    assert "error_type SNOOZED message still waiting after 1000 snoozes: not ready" in shown
+    assert "last_failure attempt 1: BadAddress: no mailbox" in shown
+    assert "snoozed: still waiting" in rdq("task", "list", "q", "DEAD").stdout
+
+
+def test_an_edit_warns_that_the_checkpoint_stays(rdq: Rdq, db: Connection) -> None:
+    task, warning = stuck(db, "q"), "has a checkpoint, which is kept"
+    assert warning in rdq("dlq", "redrive", task, "--patch", '{"a": 1}').stderr
+    rdq("task", "cancel", task)
+    assert warning in rdq("dlq", "revert", task, "--dry-run", exits=3).stderr
+    assert warning not in rdq("dlq", "redrive", task).stderr
+
+
+def test_a_task_is_shown_to_those_who_cannot_read_its_checkpoint(
+    rdq: Rdq, db: Connection, database: str
+) -> None:
+    task = stuck(db, "q", '"secret"')
+    db.execute("""select rdq.alter_queue('q', '{"redact": ["$.pin"]}')""")
+
+    def shown(role: str, *more: str) -> str:
+        dsn = make_conninfo(database, options=f"-c role={role}")
+        text = "".join(rdq(*command, task, "--dsn", dsn, *more).stdout for command in SHOWING[1:])
+        assert "secret" not in text
+        return words(text)
+
+    with ExitStack() as stack:
+        roles = Roles(database, stack)
+        role = roles.grant(roles.create("inspector"), "inspector", "*")
+        assert shown(role).count("checkpoint (hidden") == 2
+        shown(role, "--json")
+        db.execute(f"revoke execute on function rdq.checkpoint from {role}")
+        assert "checkpoint" not in shown(role)
+        db.execute("drop function rdq.checkpoint")
+        assert "checkpoint" not in shown(role)

@@ -1,0 +1,36 @@
+"""Handlers for test_sentry.py, in a module that a child process imports quickly."""
+
+import asyncio
+import subprocess
+from urllib.request import ProxyHandler, build_opener
+
+import sentry_sdk
+from sentry_sdk.tracing_utils import record_sql_queries
+
+
+def introduce(task):
+    sentry_sdk.set_user({"id": str(task.id)})
+    sentry_sdk.set_tag(str(task.id), "mine")
+    sentry_sdk.add_breadcrumb(category="own", message=f"{task.id} {task.attempt_count}")
+
+
+def fail(task):
+    url, card = task.json()["url"], task.json()["card"]
+    subprocess.run(["true", card], check=True)
+    with record_sql_queries(None, f"select %s, '{card}'", [card], "format", executemany=False):
+        pass  # as Sentry's integrations for Django and SQLAlchemy record a query
+    try:
+        build_opener(ProxyHandler({})).open(url)
+    except OSError as error:
+        raise LookupError(f"no answer from {url}") from error
+
+
+def work(task, *_):
+    introduce(task)
+    fail(task)
+
+
+async def work_async(task, *_):
+    introduce(task)
+    await asyncio.sleep(0)  # lets the other coroutines introduce themselves
+    fail(task)

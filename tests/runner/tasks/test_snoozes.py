@@ -1,0 +1,123 @@
+"""A snooze is no failure: not in a group, a hook, a counter, a sandbox or a guard."""
+
+import asyncio
+import logging
+import pickle
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from prometheus_client import CollectorRegistry
+
+from rdq_runner import Handlers, Snooze, Transient, guard, guarded, guarded_async, submit
+from rdq_runner.tasks.attempts import outcome_of
+from rdq_runner.tasks.outcomes import Snoozed
+from rdq_runner.testing import Sandbox, make_task
+from tests.support.waiting import wait_until
+
+HOUR = timedelta(hours=1)
+
+
+@pytest.fixture
+def handlers():
+    handlers = Handlers()
+
+    @handlers.handler("wait", errors={Exception: "PERMANENT"})
+    def wait(task):
+        task.save_checkpoint(task.attempt_no)
+        raise Snooze(task.json(), "secret")
+
+    return handlers
+
+
+def test_a_delay_that_the_database_would_refuse_is_refused_at_once():
+    for delay in (float("nan"), float("inf"), 10**400, timedelta(days=365, seconds=1)):
+        with pytest.raises(ValueError, match="at most 365 days"):
+            Snooze(delay)
+    with pytest.raises(TypeError, match="not str"):
+        Snooze("60")
+    assert str(pickle.loads(pickle.dumps(Snooze(-1, "why")))) == "for 0 s: why"
+
+
+def test_a_group_snoozes_only_if_all_its_members_do(handlers):
+    def outcome(*members):
+        return outcome_of(ExceptionGroup("", members), handler, make_task(""))
+
+    handlers.handler("strict", errors={KeyError: "PERMANENT"})(lambda task: None)
+    handler = handlers.registration("strict")
+    assert outcome(Snooze(1), ExceptionGroup("", [Snooze(HOUR, "why")])) == Snoozed(3600, "why")
+    assert outcome(Snooze(1), Transient()).error_class == "TRANSIENT"
+    assert outcome(Snooze(1), KeyError()).error_class == "PERMANENT"
+
+
+def test_hooks_and_counters_hear_of_a_death_but_of_no_failure(db, start, handlers, caplog):
+    caplog.set_level(logging.INFO, "rdq_runner")
+    heard, registry = [], CollectorRegistry()
+    handlers.after(lambda task, report: heard.append((task.id, report.dead_reason)))
+    submit(db, "q", "wait", 365 * 86400)
+    doomed = submit(db, "q", "wait", 7200, give_up_at=datetime.now(UTC) + HOUR)
+    start(handlers=handlers, registry=registry, concurrency=1)
+
+    def count(name, **labels):
+        return registry.get_sample_value(name, {"queue": "q", "handler": "wait", **labels})
+
+    assert wait_until(lambda: heard) == [(doomed, "DEADLINE")]
+    assert count("rdq_attempts_total", outcome="RELEASED", error_class="") == 2
+    assert count("rdq_dead_letters_total", reason="DEADLINE") == 1
+    assert count("rdq_retries_total") == 0
+    wait_until(lambda: "snoozed" in caplog.text)
+    assert "secret" not in caplog.text
+    assert "failure" not in caplog.text
+
+
+def test_a_sandbox_lets_a_snooze_wait_and_ends_an_endless_one(database, queue, handlers):
+    with Sandbox(database) as rdq:
+        task_id = rdq.submit("q", "wait", 3600)
+        [attempt] = rdq.drain(handlers)
+        assert (attempt.error_type, attempt.status, attempt.delay) == ("SNOOZED", "PENDING", 3600)
+        rdq.advance(HOUR)
+        assert (len(rdq.drain(handlers)), rdq.checkpoint(task_id)) == (1, 2)
+        rdq.submit("q", "wait", 0)
+        with pytest.raises(AssertionError, match="snoozes endlessly"):
+            rdq.drain(handlers, limit=2)
+
+
+def test_a_first_call_that_snoozes_is_stored_once_without_a_failure(database, db, queue):
+    calls, now = [], datetime.now(UTC)
+
+    def wait() -> None:
+        calls.append(1)
+        raise Snooze(HOUR)
+
+    async def wait_async():
+        wait()
+
+    def in_block(**options):
+        with guard(db, "q", "wait", "", **options) as state:
+            wait()
+        return state.handed
+
+    empty = {"task": lambda: {"payload": ""}}
+    stored = [
+        (in_block(), HOUR),
+        (in_block(delay=2 * HOUR), 2 * HOUR),
+        (in_block(give_up_at=now + HOUR / 2), HOUR / 2),
+        (guarded(db, "q", "wait", **empty)(wait)(), HOUR),
+        (asyncio.run(guarded_async(database, "q", "wait", **empty)(wait_async)()), HOUR),
+        (Handlers().function("wait", queue="q", connection=db)(wait)(), HOUR),
+    ]
+    assert len(calls) == len(stored)
+    for handed, delay in stored:
+        assert queue.history(handed.task_id) == []
+        assert now <= queue.task(handed.task_id).next_attempt_at - delay <= datetime.now(UTC)
+
+    too_late = in_block(give_up_at=now)
+    db.execute("select rdq.upkeep()")
+    assert queue.task(too_late.task_id).dead_reason == "DEADLINE"
+
+
+def test_a_guard_in_a_child_leaves_the_snooze_to_the_running_task(db, queue, monkeypatch):
+    task_id = queue.submit_text("wait", "")
+    db.execute("select from rdq.claim('{q}', 'parent', 1, '1 hour')")
+    monkeypatch.setenv("_RDQ_RUNNER_PID", "0")
+    with pytest.raises(Snooze), guard(db, "q", "wait", "", task_id=task_id):
+        raise Snooze(1)

@@ -1,0 +1,94 @@
+"""The integration for Sentry, with the real SDK and a transport that keeps its events.
+
+Sentry patches the standard library for good, so one runner in a process of its own meets all cases.
+"""
+
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+from uuid import uuid4
+
+from psycopg.conninfo import make_conninfo
+
+KINDS = ("thread", "coroutine", "child", "transaction", "async-transaction")
+APPLICATION = """
+import json, logging, os, threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+import sentry_sdk
+from sentry_sdk.integrations.logging import LoggingIntegration
+from rdq_runner import Handlers
+from rdq_runner.sentry import RdqIntegration
+from rdq_runner.testing import Sandbox
+from sentry_handlers import introduce, work, work_async
+
+class Local(sentry_sdk.transport.Transport):
+    def capture_envelope(self, envelope):
+        if event := envelope.get_event():
+            print(json.dumps(event | {"envelope": envelope.headers}), flush=True)
+
+sentry_sdk.init(
+    "http://key@localhost/1", transport=Local, auto_enabling_integrations=False,
+    attach_stacktrace=True,
+    integrations=[RdqIntegration(), LoggingIntegration(event_level=logging.ERROR)],
+)
+sentry_sdk.set_tag("region", "eu")
+handlers = Handlers()
+handlers.handler("thread")(work)
+handlers.handler("coroutine")(work_async)
+handlers.handler("child", isolation="process", concurrency=1)(work)
+handlers.handler("transaction", transactional=True, concurrency=1)(work)
+handlers.handler("async-transaction", transactional=True, concurrency=1)(work_async)
+handlers.handler("slow", timeout=0.01)(lambda task: task.cancellation.wait())
+handlers.handler("good")(introduce)
+handlers.after(lambda task, report: task.handler == "good" and 1 / 0)
+
+server = ThreadingHTTPServer(("127.0.0.1", 0), BaseHTTPRequestHandler)  # it answers 501
+threading.Thread(target=server.serve_forever, daemon=True).start()
+secret = os.environ["SECRET"]
+payload = {"card": secret, "url": f"http://127.0.0.1:{server.server_port}/{secret}?a={secret}"}
+with Sandbox(os.environ["RDQ_DSN"]) as rdq:
+    for name in [*handlers] * 2:
+        rdq.submit("q", name, payload)
+"""
+
+
+def test_each_death_is_one_event_with_its_own_context_and_no_secret(rdq, tmp_path):
+    rdq.create_queue("q", max_attempts=2, ladder=["0 seconds"])
+    (tmp_path / "application.py").write_text(APPLICATION)
+    helpers = Path(__file__).with_name("sentry_handlers.py")
+    (tmp_path / helpers.name).write_text(helpers.read_text())
+    secret = uuid4().hex
+    run = "-m rdq_runner run --queue q --handlers application --until-idle --dsn"
+    done = subprocess.run(
+        [sys.executable, *run.split(), make_conninfo(rdq.dsn, sslpassword=secret)],
+        cwd=tmp_path,
+        env=os.environ | {"RDQ_DSN": rdq.dsn, "SECRET": secret},
+        capture_output=True,
+        text=True,
+    )
+    assert done.returncode == 0, done.stderr
+    assert done.stdout.count(secret) == 0, done.stdout.partition(secret)[0][-200:]
+    events = [json.loads(line) for line in done.stdout.splitlines()]
+    logged = [event["fingerprint"] for event in events if "logger" in event]
+    assert logged == [["rdq", "hook failed after the report"]] * 2
+
+    deaths = [event for event in events if "logger" not in event]
+    assert sorted(event["transaction"] for event in deaths) == sorted([*KINDS, "slow"] * 2)
+    handlers = {str(task.id): task.handler for task in rdq.submitted()}
+    for event in deaths:
+        tags, error = event["tags"], event["exception"]["values"][-1]
+        task_id = tags["rdq.task_id"]
+        assert [each for each in handlers if each in str(event)] == [task_id]
+        assert (tags["rdq.handler"], tags["region"]) == (handlers[task_id], "eu")
+        assert tags["rdq.dead_reason"]
+        if handlers[task_id] == "slow":
+            assert event["fingerprint"] == ["rdq", "slow", "rdq_runner.TimedOut"]
+            continue
+        assert (event["user"], tags[task_id]) == ({"id": task_id}, "mine")
+        assert error["value"].startswith("no answer from http://127.0.0.1:")
+        assert error["stacktrace"]["frames"][-1]["function"] == "fail"
+        *calls, request = event["breadcrumbs"]["values"]
+        assert [each["message"] for each in calls] == [f"{task_id} 2", "true", "select %s, ?"]
+        assert request["data"]["http.response.status_code"] == 501
