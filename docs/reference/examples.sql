@@ -202,14 +202,20 @@ select task_id, claim_token from rdq.claim('{payments}', 'worker 1') \gset
 -- rdq.snooze
 select status, stale from rdq.snooze(:'task_id', :'claim_token', '5 minutes', 'the export is not ready');
 
+-- not shown
+update rdq.due set due_at = clock_timestamp() where task_id = :'task_id';
+select task_id, claim_token from rdq.claim('{payments}', 'worker 1') \gset
+
 -- rdq.snooze_many
-select status, stale from rdq.snooze_many(array[:'task_id']::uuid[], array[:'claim_token']::uuid[], '{5 minutes}');
+select status, stale from rdq.snooze_many(array[:'task_id']::uuid[], array[:'claim_token']::uuid[], '{0 seconds}');
+
+-- not shown
+select task_id, claim_token from rdq.claim('{payments}', 'worker 1') \gset
 
 -- rdq.save_checkpoint
 select rdq.save_checkpoint(:'task_id', :'claim_token', '{"after": 60}');
 
 -- rdq.load_checkpoint
-select rdq.save_checkpoint(:'task_id', :'claim_token', '{"after": 60}');
 select rdq.load_checkpoint(:'task_id', :'claim_token');
 
 -- rdq.hand_back

@@ -384,7 +384,7 @@ begin
 end
 $$;
 
--- Returns task_ids with a null in place of each stale claim: one that has none of the leases, or is given a second time.
+-- Returns task_ids with a null in place of each stale claim: one that has none of the leases, or is given twice.
 create or replace function rdq._held_ids(task_ids uuid[], claim_tokens uuid[], leases rdq.lease[]) returns uuid[]
 language plpgsql stable
 -- Runs with the settings of _apply_reports() and snooze_many().

@@ -141,7 +141,7 @@ export function needsUpgrade(error: unknown): Error | undefined {
   const code = codeOf(error);
   if (code !== "42883" && code !== "42501") return undefined;
   const advice =
-    "checkpoints and snoozes need revision 29 of the schema, and a grant of their functions: " +
+    "checkpoints and snoozes need revision 30 of the schema, and a grant of their functions: " +
     "run rdq-runner migrate, and give this role the capability worker with rdq.grant_access";
   return Object.assign(new Error(`${summary(error)}; ${advice}`), { code });
 }

@@ -144,7 +144,7 @@ final class Calls {
     if (!String.valueOf(error.getSQLState()).matches("42883|42501")) {
       return Optional.empty();
     }
-    return Optional.of(new SQLException("checkpoints and snoozes need revision 29 of the schema, and a grant of their functions:"
+    return Optional.of(new SQLException("checkpoints and snoozes need revision 30 of the schema, and a grant of their functions:"
         + " run rdq-runner migrate, and give this role the capability worker with rdq.grant_access ("
         + new RdqException(error).getMessage() + ")", error.getSQLState()));
   }
