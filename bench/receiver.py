@@ -17,7 +17,8 @@ async def main(seconds: float) -> None:
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with suppress(EOFError, ConnectionError):
-            while True:  # until the client hangs up
+            head = b""
+            while b"connection: close" not in head.lower():
                 head = await reader.readuntil(b"\r\n\r\n")
                 length = _LENGTH.search(head)
                 await reader.readexactly(int(length[1]) if length else 0)

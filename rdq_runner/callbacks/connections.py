@@ -133,6 +133,7 @@ class Connection(ResponseHandler):
         self.origin = post.origin
         self.opened_at = time.monotonic()
         self.address: str | None = None
+        self.lost = asyncio.Event()
         self._idle = idle
         self._is_garbled = False
         self._socket: Socket | None = None
@@ -186,6 +187,7 @@ class Connection(ResponseHandler):
     def connection_lost(self, exc: BaseException | None) -> None:
         """Leave the pool."""
         self._idle.forget(self)
+        self.lost.set()
         super().connection_lost(exc)
 
     def data_received(self, data: bytes) -> None:

@@ -84,7 +84,7 @@ class Pool(Generic[C]):
         """Since when each has been idle."""
         self._running_since: dict[Request, float] = {}
         self._paused_until: OrderedDict[Origin, float] = OrderedDict()
-        """Has all recent receivers, the latest one last. The time is 0 if there was no pause."""
+        """Has all recent receivers, the latest one last. The time is 0 if it is admitted."""
         self._starved: set[Origin] = set()
         """Each loses one busy connection. To close them all could keep handshakes slow for good."""
         self._timer: asyncio.TimerHandle | None = None
@@ -95,12 +95,21 @@ class Pool(Generic[C]):
     def admits(self, origin: Origin) -> bool:
         """Take note of a request, and return whether it may take and leave an idle connection.
 
-        The first request to a receiver may not. So thousands of receivers that are called now and
-        then do not push out the connections of the busy ones.
+        None may before `admit`. So thousands of receivers that are called now and then do not push
+        out the connections of the busy ones.
         """
-        paused_until = self._paused_until.get(origin)
-        self._remember(origin, paused_until or 0.0)
-        return paused_until is not None and paused_until <= time.monotonic()
+        if origin in self._paused_until:
+            self._paused_until.move_to_end(origin)
+        return self._paused_until.get(origin) == 0.0
+
+    def admit(self, origin: Origin) -> None:
+        """Reuse a receiver's connections until its next pause, unless it is in one."""
+        if not self.is_paused(origin):
+            self._remember(origin, 0.0)
+
+    def is_paused(self, origin: Origin) -> bool:
+        """Whether the time of a `pause` has yet to pass."""
+        return time.monotonic() < self._paused_until.get(origin, 0.0)
 
     def take(self, origin: Origin) -> C | None:
         """Return the receiver's connection that was used last: it is the least likely to be stale.
@@ -130,7 +139,7 @@ class Pool(Generic[C]):
         """
         too_old_at = connection.opened_at + min(GREATEST_AGE_SECONDS, timeout * _SHARE_OF_TIMEOUT)
         now = time.monotonic()
-        is_paused = now < self._paused_until.get(connection.origin, 0.0)
+        is_paused = self.is_paused(connection.origin)
         if is_paused or now >= too_old_at or connection.origin in self._starved:
             self._starved.discard(connection.origin)
             connection.hang_up()

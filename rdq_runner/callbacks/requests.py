@@ -136,6 +136,8 @@ class Client:
                     raise
                 await self._idle.clear()  # they may hold the files that this request lacks
                 await self._send(post, target, fields, keeps)
+            if may_reuse and not keeps and not self._idle.is_paused(origin):
+                await self._admit_once_closed(post)
             is_complete = True
         except asyncio.CancelledError:
             post.record_fields()
@@ -154,6 +156,22 @@ class Client:
             exchange.start_over()
             raise StaleConnection
 
+    async def _admit_once_closed(self, post: _Post) -> None:
+        """Allow reuse if the receiver closes as it was asked to, and sends nothing before that.
+
+        One that keeps the connection may still be at work, and answer again. On a reused
+        connection, that answer would pass for the next task's.
+        """
+        if (connection := post.connection) is not None and connection.is_connected():
+            connection.post = None  # so that further bytes pause the receiver
+            try:
+                async with asyncio.timeout(_DRAIN_SECONDS):
+                    await connection.lost.wait()
+            except TimeoutError:
+                self._idle.pause(post.origin, pool.PAUSE_SECONDS)
+                return
+        self._idle.admit(post.origin)
+
     def _end(self, post: _Post, *, keeps: bool) -> None:
         """Keep or close the connection of a request, and judge its receiver."""
         # An idle connection still refers to its first request, through asyncio's context.
@@ -167,7 +185,9 @@ class Client:
         # After a timeout too: the network may have dropped all of the receiver's connections.
         elif _is_stale(post) or (post.exchange.reused and post.exchange.status is None):
             self._idle.pause(post.origin, pool.PAUSE_SECONDS)
-        if keeps and connection.is_reusable and not post.is_answered_early:
+        # A receiver that forgets to return after an error goes on to send its usual 200.
+        is_success = post.exchange.status in range(HTTPStatus.OK, HTTPStatus.MULTIPLE_CHOICES)
+        if keeps and is_success and connection.is_reusable and not post.is_answered_early:
             self._idle.put(connection, post.exchange.timeout)
         else:
             connection.close()

@@ -59,9 +59,9 @@ def sender(monkeypatch):
 
 
 @both
-def test_any_complete_response_leaves_its_connection_for_the_next_request(sender, keep, is_secure):
+def test_any_complete_success_leaves_its_connection_for_the_next_request(sender, keep, is_secure):
     responses = [
-        *map(answer, (204, 302, 400, 429, 500, 503)),
+        *map(answer, (202, 204)),
         raw(CHUNKED),
         raw(b"HTTP/1.1 103 Early Hints\r\n\r\n" + EMPTY),
         answer(200, body=b"x" * 900_000),
@@ -106,17 +106,41 @@ def test_a_connection_that_breaks_within_a_response_is_not_stale(sender, keep):
 
 @pytest.mark.parametrize("surplus", [EMPTY, b"longer than declared"])
 def test_what_follows_a_response_answers_no_other_request(sender, keep, surplus):
-    receiver = keep(in_turn(OK, raw(EMPTY + surplus), answer(404)))
+    receiver = keep(in_turn(OK, raw(EMPTY + surplus), answer(404), OK))
     with suppress(aiohttp.ClientResponseError):
         sender.reuses(receiver.url, 2)
     assert sender.post(receiver.url).status == 404
-    assert not sender.post(receiver.url).reused
+    assert not any(sender.reuses(receiver.url, 3))
+
+
+def twice(status):
+    """Answer, and add a 200 only when the client has sent its next request or has hung up."""
+
+    def behave(request, connection):
+        answer(status)(request, connection)
+        select.select([connection], [], [], LONGEST_SECONDS)
+        connection.sendall(EMPTY)
+
+    return behave
+
+
+@pytest.mark.parametrize("status", [302, 400, 429, 500, 503])
+def test_a_late_success_after_an_error_is_not_that_of_the_next_task(sender, keep, status):
+    receiver = keep(in_turn(OK, OK, twice(status), answer(422)))
+    assert [sender.post(receiver.url).status for _ in range(4)] == [200, 200, status, 422]
+
+
+def test_a_receiver_that_always_answers_twice_gets_no_reuse(sender, keep, monkeypatch):
+    monkeypatch.setattr(requests, "_DRAIN_SECONDS", 0.01)
+    monkeypatch.setattr(pool, "PAUSE_SECONDS", 0.0)
+    receiver = keep(in_turn(twice(202), twice(202), answer(422)))
+    assert [sender.post(receiver.url).status for _ in range(3)] == [202, 202, 422]
 
 
 @pytest.mark.parametrize("is_read", [False, True])
 @pytest.mark.parametrize("status", [b"200", b"408"])
 def test_what_arrives_on_an_idle_connection_answers_no_request(sender, keep, status, is_read):
-    receiver = keep(answer(404))
+    receiver = keep(in_turn(OK, OK, answer(202)))
     sender.reuses(receiver.url, 2)
     [idle], theirs = sender.client._idle._idle_until, receiver.open[-1]
     theirs.sendall(EMPTY.replace(b"200", status))
@@ -124,7 +148,7 @@ def test_what_arrives_on_an_idle_connection_answers_no_request(sender, keep, sta
     if is_read:
         sender.wait_until(lambda: theirs not in receiver.open)
     exchange = sender.post(receiver.url)
-    assert (exchange.status, exchange.reused) == (404, False)
+    assert (exchange.status, exchange.reused) == (202, False)
     assert sender.post(receiver.url).reused == (status == b"408")
 
 
@@ -172,6 +196,7 @@ def test_an_idle_connection_does_not_block_a_single_threaded_server(sender, monk
 
     monkeypatch.setattr(pool, "GIVE_WAY_SECONDS", 0.01)
     with single_threaded(sender, EMPTY) as url:
+        sender.post(url)
         sender.run(burst(url))
         assert sender.post(url).reused
         assert sender.post(url, may_reuse=False).status == 200
