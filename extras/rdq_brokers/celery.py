@@ -11,6 +11,7 @@ import re
 import sys
 import time
 from collections.abc import Callable
+from contextlib import closing
 from functools import partial
 from typing import Any
 
@@ -30,6 +31,7 @@ from rdq_brokers.celery_store import StartupCheck, dsn_of, explained, queue_of
 from rdq_brokers.celery_time_limits import results_first
 from rdq_runner.producers.call_ids import new_id
 from rdq_runner.producers.outage_errors import is_read_only
+from rdq_runner.producers.own_connection import OwnConnection
 from rdq_runner.producers.submit import Submission, TaskOptions
 from rdq_runner.tasks.arguments import check_fit, signature_of
 from rdq_runner.tasks.outcomes import describe
@@ -88,7 +90,9 @@ class Request(request.Request):  # type: ignore[misc]
         with results_first():
             try:
                 self._letter = self._letter or self._as_letter(error, stack, raised)
-                self._letter.send(dsn_of(self.app))
+                # Workers may be more than the connections that their role or server allows.
+                with closing(OwnConnection.to(dsn := dsn_of(self.app))):
+                    self._letter.send(dsn)
                 # rdq has it now, so a dead-letter exchange must not get it too.
                 self.acknowledge()
             except Exception as refusal:

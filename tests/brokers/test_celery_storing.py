@@ -12,6 +12,7 @@ from kombu.utils.json import loads
 from psycopg.conninfo import make_conninfo
 
 from rdq_brokers.celery_store import check
+from rdq_runner.producers.own_connection import IDLE_SECONDS
 from tests.brokers.intakes import PATIENCE
 from tests.brokers.test_rabbitmq_frameworks import BASE, Shop
 from tests.support import absences
@@ -70,6 +71,10 @@ def test_a_worker_starts_in_an_outage_and_each_thread_stores_once(start, letters
         wait_until(lambda: WAITS in shop.log and "cannot check its setup yet" in shop.log)
     letters.wait_for_dead(5)
     assert {loads(payload)["id"] for payload in letters.payloads()} == ids
+    # A kept connection would last for a minute, and other workers may need its place.
+    kept = """select from pg_stat_activity
+        where datname = current_database() and application_name = 'rdq-producer'"""
+    wait_briefly(lambda: not db.execute(kept).rowcount, seconds=IDLE_SECONDS * 0.75)
 
 
 def test_under_gevent_the_time_limit_does_not_end_the_wait(start, letters, server, db):
