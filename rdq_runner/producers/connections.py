@@ -212,7 +212,7 @@ def _returned(returned: Any, statement: Statement) -> Rows:
     statement.spare_transaction(returned)
     if _is_callers(returned):
         statement.forbid_repeat()
-    if is_instance(returned, "psycopg2.extensions.connection"):
+    if _has_block_of_psycopg2(returned):
         # Its block closes nothing, and would hide why the connection was lost.
         return _commit(returned, statement, may_close=False)
     with returned as connection:
@@ -221,6 +221,14 @@ def _returned(returned: Any, statement: Statement) -> Rows:
             return send(connection, statement)
         # The end of the block may roll back, as with contextlib.closing, or do nothing at all.
         return _commit(connection, statement, _may_close(returned, connection))
+
+
+def _has_block_of_psycopg2(returned: Any) -> bool:
+    """False also for a subclass whose own block may close it, or return it to a pool."""
+    if not is_instance(returned, "psycopg2.extensions.connection"):
+        return False
+    kind, base = type(returned), sys.modules["psycopg2.extensions"].connection
+    return kind.__enter__ is base.__enter__ and kind.__exit__ is base.__exit__
 
 
 def _may_close(returned: object, connection: object) -> bool:
@@ -236,7 +244,7 @@ def _leave_session(connection: Any, may_close: bool) -> object:
 
 def _commit(connection: Any, statement: Statement, may_close: bool) -> Rows:
     try:
-        with _explicit_transaction(connection, statement):
+        with _explicit_transaction(connection, statement, is_exclusive=may_close):
             try:
                 rows = statement.answered(send(connection, statement.begin()))
             except Exception as error:
@@ -252,10 +260,14 @@ def _commit(connection: Any, statement: Statement, may_close: bool) -> Rows:
     return rows
 
 
-def _explicit_transaction(connection: Any, statement: Statement) -> Any:
-    """Return a block in which a failed call gets its rows before it commits, also in autocommit."""
+def _explicit_transaction(connection: Any, statement: Statement, *, is_exclusive: bool) -> Any:
+    """Return a block in which a failed call gets its rows before it commits, also in autocommit.
+
+    A connection that may be shared gets none, because the statements of others would join it.
+    """
     is_needed = isinstance(connection, psycopg.BaseConnection) and connection.autocommit
-    return connection.transaction() if statement.wants_transaction and is_needed else nullcontext()
+    may_begin = is_exclusive and statement.wants_transaction
+    return connection.transaction() if is_needed and may_begin else nullcontext()
 
 
 def _blocks(returned: object) -> bool:
@@ -308,7 +320,7 @@ async def _returned_async(connection: Any, statement: Statement) -> Rows:
 
 async def _commit_async(connection: Any, statement: Statement, may_close: bool) -> Rows:
     try:
-        async with _explicit_transaction(connection, statement):
+        async with _explicit_transaction(connection, statement, is_exclusive=may_close):
             try:
                 rows = statement.answered(await send_async(connection, statement.begin()))
             except Exception as error:

@@ -136,6 +136,7 @@ class FailedCall:
         self.is_in_outage = False
         """Whether the database was known to be away when the current try began."""
         self._asked_at = self._began_at = time.monotonic()
+        self._first_reading = time.perf_counter()
         self._deadline = math.inf
         self._database = _Database()
         self._error: Exception | None = None
@@ -234,6 +235,10 @@ class FailedCall:
 
     def _note_refusal(self, key: Hashable) -> bool:
         """Return whether there is patience left."""
+        # An application's test may have frozen the clocks, so that a wait would never end. This
+        # clock is fine enough to move during any try.
+        if time.perf_counter() == self._first_reading:
+            return False
         with (process := _process()).lock:
             now = time.monotonic()
             # The time spent in vain on connecting is a part of the outage.
