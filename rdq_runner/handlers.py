@@ -96,6 +96,7 @@ class Handlers(Mapping[str, Handler]):
 
     def __init__(self) -> None:
         self._registrations: dict[str, Registration] = {}
+        self._outer_hooks: tuple[Hook, ...] = ()
         self._hooks: tuple[Hook, ...] = ()
         self._after: tuple[AfterHook, ...] = ()
 
@@ -399,9 +400,8 @@ class Handlers(Mapping[str, Handler]):
         - Hooks share one thread, in the order of their registration and outside those of `around`.
           While they are 1,000 attempts behind, the runner claims nothing. A runner that stops gives
           them its grace period, and up to ten seconds more.
-        - Each hook gets a copy of the context variables as the handler left them, including those
-          that a hook of `around` had set for it. After a timeout they may be as the handler found
-          them. A callback and a child process leave none.
+        - Each hook gets a copy of the context variables as the handler and the hooks of `around`
+          have left them. A callback and a child process leave none, and a timeout may leave none.
         - An exception of a hook is logged by its type, and changes nothing else.
 
         :raises TypeError: `hook` is not such a function.
@@ -415,7 +415,7 @@ class Handlers(Mapping[str, Handler]):
         return hook
 
     def _all_around(self) -> tuple[Hook, ...]:
-        return (*self._hooks, KeepContext) if self._after else self._hooks
+        return (*self._outer_hooks, KeepContext, *self._hooks) if self._after else self._hooks
 
     def _apply_hooks(self) -> None:
         for handler in self.registrations():
@@ -464,8 +464,8 @@ def apply_integrations(handlers: Handlers) -> None:
 
 def prepend_hooks(handlers: Handlers, *, around: Hook, after: AfterHook) -> None:
     """Register two hooks before those of the application, unless they are registered."""
-    if around not in handlers._hooks:
-        handlers._hooks = (around, *handlers._hooks)
+    if around not in handlers._outer_hooks:
+        handlers._outer_hooks = (around, *handlers._outer_hooks)
         handlers._after = (after, *handlers._after)
         handlers._apply_hooks()
 

@@ -13,6 +13,7 @@ import logging
 import os
 import threading
 import time
+import weakref
 from collections import deque
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -115,7 +116,7 @@ class DatabaseStore(Store):
     def __init__(self, pool: SessionPool, claim: Claim, cancellation: Cancellation) -> None:
         self._pool = pool
         self._claim = claim
-        self._cancellation = cancellation
+        self._cancellation = weakref.ref(cancellation)  # which holds this store
         self._lock = threading.Lock()
 
     def call(self, function: SavedValueCall, *arguments: str | None) -> str | None:
@@ -125,8 +126,8 @@ class DatabaseStore(Store):
             with self._lock:
                 return self._pool.call(function, self._claim, arguments)
         except psycopg.Error as error:
-            if error.sqlstate == _LOST_CLAIM:
-                self._cancellation.set()
+            if error.sqlstate == _LOST_CLAIM and (cancellation := self._cancellation()):
+                cancellation.set()
             refusal = _for_handler(function, error)
         raise refusal  # without the error as its context, which may quote the value
 

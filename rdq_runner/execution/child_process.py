@@ -28,7 +28,7 @@ from rdq_runner.tasks.attempts import attempt
 from rdq_runner.tasks.outcomes import Cancelled, Outcome
 from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.saved_values import Store, refuse_fork
-from rdq_runner.tasks.task import Cancellation, Task
+from rdq_runner.tasks.task import Cancellation, Task, set_store
 from rdq_runner.text import storable
 
 _REASON_BYTES = 1000
@@ -39,7 +39,7 @@ class Order:
     """The parent orders an attempt.
 
     :param handler: the handler's name.
-    :param task: the fields of the `Task`, without its cancellation and its store.
+    :param task: the fields of the `Task`, without its cancellation.
     """
 
     handler: str
@@ -139,7 +139,8 @@ class Child:
         self._connection.send(None)
         for order, cancellation in iter(self._orders.get, None):
             store = ParentStore(self._connection, self._replies)
-            task = Task(**order.task, cancellation=cancellation, _store=store)
+            task = Task(**order.task, cancellation=cancellation)
+            set_store(task, store)
             # Each attempt has its own context, so it does not see variables that another has set.
             context = contextvars.Context()
             outcome = context.run(_attempt, handlers[order.handler], task)

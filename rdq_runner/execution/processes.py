@@ -44,7 +44,7 @@ _PROGRAM: Final = (
     "import sys; ends, sys.path[:] = [int(n) for n in sys.argv[1:3]], sys.argv[3:];"
     "sys.argv[:] = ['rdq']; from rdq_runner.execution.child_process import main; main(*ends)"
 )
-_FIELDS: Final = {field.name for field in fields(Task)} - {"cancellation", "_store"}
+_FIELDS: Final = {field.name for field in fields(Task)} - {"cancellation"}
 
 
 class _ChildProcess:

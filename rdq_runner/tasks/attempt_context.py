@@ -4,33 +4,35 @@ Its `Task` carries both, so they are freed even if no report comes.
 """
 
 from contextvars import Context, copy_context
-from typing import Final
 
-from rdq_runner.tasks.task import Task
-
-_CONTEXT: Final = "_hook_context"
-_NOTES: Final = "_hook_notes"
+from rdq_runner.tasks.task import Task, state_of
 
 
 def keep_context(task: Task) -> None:
     """Keep the context variables as they are now, in place of those that were kept before."""
-    vars(task)[_CONTEXT] = copy_context()
+    state_of(task).context = copy_context()
 
 
 def context_of(task: Task) -> Context:
     """Return a copy of the kept context, or an empty one if no handler has run in this process."""
-    kept: Context | None = vars(task).get(_CONTEXT)
+    kept = state_of(task).context
     return Context() if kept is None else kept.copy()
 
 
 def notes_of(task: Task) -> dict[str, str | None]:
     """Return the notes of rdq's own hooks. A failure brings them back from a child process."""
-    notes: dict[str, str | None] = vars(task).setdefault(_NOTES, {})
-    return notes
+    state = state_of(task)
+    if state.notes is None:
+        state.notes = {}
+    return state.notes
 
 
 class KeepContext:
-    """The innermost hook around an attempt, if there are hooks after it."""
+    """A hook around an attempt, if there are hooks after it.
+
+    It is outside the application's, because a variable that those reset may hold what they have
+    closed, such as a session.
+    """
 
     def __init__(self, task: Task) -> None:
         self._task = task

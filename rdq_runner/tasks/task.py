@@ -5,6 +5,7 @@ import json
 import threading
 from collections.abc import Callable
 from contextlib import suppress
+from contextvars import Context
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
@@ -15,6 +16,14 @@ from rdq_runner.tasks.outcomes import Cancelled, MalformedPayload
 from rdq_runner.tasks.saved_values import MemoryStore, Store, as_json
 
 
+class AttemptState:
+    """What rdq keeps for one attempt; see `state_of`."""
+
+    store: Store | None = None
+    context: Context | None = None
+    notes: dict[str, str | None] | None = None
+
+
 class Cancellation:
     """A flag that threads can wait for and that calls functions when it is set.
 
@@ -22,13 +31,14 @@ class Cancellation:
     needed.
     """
 
-    __slots__ = ("_actions", "_event", "_is_set", "_lock")
+    __slots__ = ("__weakref__", "_actions", "_attempt", "_event", "_is_set", "_lock")
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._is_set = False
         self._actions: list[Callable[[], object]] = []
         self._event: threading.Event | None = None
+        self._attempt = AttemptState()
 
     def is_set(self) -> bool:
         """Whether the flag is set."""
@@ -94,7 +104,6 @@ class Task:
     give_up_at: datetime | None = None
     """The deadline, after which no further attempt starts; None if there is none."""
     cancellation: Cancellation = field(default_factory=Cancellation, repr=False, compare=False)
-    _store: Store = field(default_factory=MemoryStore, repr=False, compare=False)
 
     @classmethod
     def of(cls, claim: Claim) -> "Task":
@@ -117,7 +126,6 @@ class Task:
             "created_at": claim.created_at,
             "give_up_at": claim.give_up_at,
             "cancellation": Cancellation(),
-            "_store": MemoryStore(),
         }
         object.__setattr__(task, "__dict__", fields)
         return task
@@ -150,7 +158,7 @@ class Task:
 
         Each call asks the database. It waits and raises as `save_checkpoint` does.
         """
-        return json.loads(self._store.call("load_checkpoint") or "null")
+        return json.loads(store_of(self).call("load_checkpoint") or "null")
 
     def save_checkpoint(self, value: object) -> None:
         """Store how far the task has got, for its later attempts. It is committed on return.
@@ -159,7 +167,8 @@ class Task:
 
         A save waits through about a minute of a database outage. It still works while the runner
         shuts down, so call `heartbeat` after it to stop there. A task that you have built
-        yourself, as in a unit test, keeps its checkpoint in memory.
+        yourself, as in a unit test, keeps its checkpoint in memory. So does a copy that has a new
+        ``cancellation``.
 
         :param value: JSON of at most 64 KiB, whose keys are strings. None clears the checkpoint.
         :raises CheckpointRefused: the value is anything else, or the handler is transactional. If
@@ -168,15 +177,15 @@ class Task:
             the outage has lasted, and the task is handed back. Let it end the handler.
         :raises Transient: the runner's role may not call the function.
         """
-        self._store.call("save_checkpoint", as_json(value))
+        store_of(self).call("save_checkpoint", as_json(value))
 
     async def checkpoint_async(self) -> Any:
         """Return the `checkpoint` without blocking the event loop."""
-        return json.loads(await self._store.call_async("load_checkpoint") or "null")
+        return json.loads(await store_of(self).call_async("load_checkpoint") or "null")
 
     async def save_checkpoint_async(self, value: object) -> None:
         """Save like `save_checkpoint`, without blocking the event loop."""
-        await self._store.call_async("save_checkpoint", as_json(value))
+        await store_of(self).call_async("save_checkpoint", as_json(value))
 
     @property
     def cancelled(self) -> bool:
@@ -217,11 +226,22 @@ class Task:
         await done.wait()
 
 
+def state_of(task: Task) -> AttemptState:
+    """Return the state of a task's attempt, which the copies of the task share.
+
+    It hangs on the cancellation, because applications pickle, log and pass on every other field.
+    """
+    return task.cancellation._attempt
+
+
 def store_of(task: Task) -> Store:
     """Return where a task keeps its values, as for ``call("save_result", json, problem)``."""
-    return task._store
+    state = state_of(task)
+    if state.store is None:
+        state.store = MemoryStore()
+    return state.store
 
 
 def set_store(task: Task, store: Store) -> None:
     """Say where a task keeps its values, before its handler gets it."""
-    vars(task)["_store"] = store
+    state_of(task).store = store

@@ -1,14 +1,17 @@
 """The hooks that run after the report."""
 
+import pickle
 import sys
+from contextlib import contextmanager
 from contextvars import ContextVar
+from dataclasses import asdict, replace
 from threading import Event
 
 import pytest
 import sentry_sdk
 from sentry_sdk.transport import Transport
 
-from rdq_runner import Handlers, Runner, Transient
+from rdq_runner import Handlers, Runner, Task, Transient
 from rdq_runner.worker import after_hooks
 from tests.support.documents import blocks
 from tests.support.waiting import wait_until
@@ -92,6 +95,38 @@ def test_each_hook_gets_a_copy_of_the_context_of_its_own_attempt(rdq, is_async):
         rdq.submit("q", "h", payload)
         rdq.run_one(handlers)
     assert seen == ["good", "bad", None]
+
+
+def test_a_hook_does_not_get_what_a_hook_around_has_reset(rdq):
+    handlers, seen, session = Handlers(), [], ContextVar("session", default=None)
+
+    @handlers.around
+    @contextmanager
+    def with_session(task):
+        token = session.set("closed by the time of the report")
+        yield
+        session.reset(token)
+
+    handlers.handler("h")(work)
+    handlers.after(lambda *_: seen.append(session.get()))
+    rdq.submit("q", "h", "good")
+    rdq.run_one(handlers)
+    assert seen == [None]
+
+
+def test_beside_a_hook_a_task_is_still_plain_data_and_its_copies_share_the_checkpoint(rdq):
+    handlers = Handlers()
+    handlers.after(lambda *_: None)
+
+    @handlers.handler("h")
+    def copy(task):
+        data = replace(task, cancellation=None)
+        assert pickle.loads(pickle.dumps(data)) == Task(**asdict(data)) == task
+        Task(**vars(task)).save_checkpoint(1)
+        assert replace(task, payload=b"").checkpoint() == 1
+
+    rdq.submit("q", "h", "")
+    assert rdq.run_one(handlers).status == "SUCCEEDED"
 
 
 def test_a_hook_that_could_not_be_called_is_refused():
