@@ -29,15 +29,65 @@ as $$
 declare
   problem text;
 begin
-  if rdq._temporary_objects() <@ kept or rdq._try_to_drop(kept) is null then
+  if rdq._temporary_objects() <@ kept then
     return;
   end if;
-  problem := rdq._try_to_drop_as_owner(kept);
+  -- Then all stay, because a table may need its sequence or the type of a column.
+  problem := 'a PL/pgSQL variable has the type ' || rdq._pinned_type(kept);
+  if problem is null and rdq._try_to_drop(kept) is not null then
+    problem := rdq._try_to_drop_as_owner(kept);
+  end if;
   if problem is not null then
     -- Not an error: the table may be "on commit drop", which no catalogue shows.
     raise warning 'rdq: the next task may see a temporary object of this one: %', problem
-      using hint = 'Let the handler drop what it creates.';
+      using hint = 'Let the handler drop or empty what it creates.';
   end if;
+end
+$$;
+
+-- Returns a temporary type or table that is not kept, but that a function needs for the rest of the session; or null.
+-- PL/pgSQL looks up the type of a variable once, and no command makes it forget. Only a row that is never assigned as a
+-- whole outlives its type. No catalogue has the variables, so this reads the declarations.
+create or replace function rdq._pinned_type(kept oid[]) returns text
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  comments constant text := E'--[^\n]*|/[*]([^*]|[*]+[^*/])*[*]+/';
+  declare_section constant text := E'\\mdeclare\\M(.*?)\\mbegin\\M';
+  -- The variable, its type, and then brackets or a first value, if any. It does not match the type of a column.
+  declaration constant text :=
+    E'^\\s*(\\w+)\\s+(?:constant\\s+)?(?:pg_temp[.])?"?(\\w+)\\M"?(?:%rowtype)?\\s*([^.%"\\s].*)?$';
+  leftover record;
+begin
+  for leftover in
+    select t.typname, t.typtype
+    from unnest(rdq._temporary_objects()) o (id)
+    join pg_type t on t.oid = coalesce((select c.reltype from pg_class c where c.oid = o.id), o.id)
+    where o.id <> all (kept)
+  loop
+    if exists (
+      select
+      from (
+        select p.prosrc from pg_proc p
+        where not rdq._is_built_in(p.oid) and p.pronamespace not in ('rdq'::regnamespace, pg_my_temp_schema())
+        offset 0
+      ) p
+      cross join regexp_replace(lower(p.prosrc), comments, ' ', 'g') code
+      cross join regexp_matches(code, declare_section, 'g') section
+      cross join string_to_table(section[1], ';') line
+      cross join regexp_match(line, declaration) parts
+      where strpos(lower(p.prosrc), lower(leftover.typname)) > 0 and parts[2] = lower(leftover.typname)
+        and (leftover.typtype <> 'c' or parts[3] is not null or code ~ (E'[\\s;]' || parts[1] || E'\\s*:?='))
+    ) then
+      return leftover.typname;
+    end if;
+  end loop;
+  return null;
 end
 $$;
 

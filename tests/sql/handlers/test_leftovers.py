@@ -151,3 +151,37 @@ def test_each_task_can_use_the_row_type_of_its_temporary_table(db):
     work(db, db)
 
     assert_all_done(db)
+
+
+@pytest.mark.parametrize(
+    ("variable", "use", "stays"),
+    [
+        ("v scratch[]", "select array_agg(s) into v from scratch s", True),
+        ("i int; -- to begin with\n V pg_temp.Scratch%ROWTYPE", "v := row(1)", True),
+        ("v constant scratch := row(1)", "null", True),
+        ("v mood", "select 'calm' into v", True),
+        ("v scratch%rowtype; i scratch.id%type", "select * into v from scratch; i := v.id", False),
+    ],
+)
+def test_a_temporary_type_stays_if_a_variable_would_fail_without_it(
+    db, caller, variable, use, stays
+):
+    db.execute(f"""
+        begin; set local check_function_bodies = off;
+        create function jobs.part() returns void language plpgsql
+        as $$ declare {variable}; begin {use}; end $$; commit""")
+    define(
+        db,
+        """if to_regclass('pg_temp.scratch') is null then
+          create temporary table scratch (id serial) on commit delete rows;
+          create type pg_temp.mood as enum ('calm');
+        end if;
+        insert into scratch default values; perform jobs.part();
+        insert into jobs.ledger values (n);""",
+    )
+    session = caller("worker")
+
+    work(db, session)
+
+    assert_all_done(db)
+    assert ("scratch" in column(session, TABLES)) == stays
