@@ -194,7 +194,10 @@ class _Migration:
         else:
             self.report("the functions are those of this package")
             if self._value(_HAS_RIGHTS_OF_OWNER):
-                self.db.execute("select rdq._warn_of_missing_capabilities()")
+                self.db.execute(
+                    "select rdq._warn_of_missing_capabilities()"
+                    " where has_table_privilege('pg_stat_activity', 'select')"
+                )
         records.record(step for step in steps if step in pending or not hashes.get(step.id))
         return self._result(version, [s.id for s in steps if _is_edited(s, hashes.get(s.id))])
 

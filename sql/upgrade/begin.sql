@@ -104,8 +104,11 @@ declare
   against_vacuum text;
   locks jsonb[];
   wanted jsonb;
-  is_held boolean;
-  holder_waits boolean;
+  -- A server may hide its locks. Then each is tried once in a round.
+  sees_locks constant boolean :=
+    has_table_privilege('pg_locks', 'select') and has_function_privilege('pg_lock_status()', 'execute');
+  is_held boolean := false;
+  holder_waits boolean := true;
 begin
   select
     'lock table ' || string_agg(l.relation, ', ') filter (where l.mode in ('access exclusive', 'share'))
@@ -172,13 +175,15 @@ begin
 
       foreach wanted in array locks[2:] loop
         loop
-          with others as materialized (select l.* from pg_locks l where l.pid is distinct from pg_backend_pid())
-          select count(*) > 0, bool_or(h.pid in (select w.pid from others w where not w.granted))
-          into is_held, holder_waits
-          from others h
-          where h.database = (select d.oid from pg_database d where d.datname = current_database())
-            and h.locktype = 'relation' and h.relation = (wanted ->> 'oid')::oid
-            and h.granted and not jsonb_exists(wanted -> 'compatible_modes', h.mode);
+          if sees_locks then
+            with others as materialized (select l.* from pg_locks l where l.pid is distinct from pg_backend_pid())
+            select count(*) > 0, bool_or(h.pid in (select w.pid from others w where not w.granted))
+            into is_held, holder_waits
+            from others h
+            where h.database = (select d.oid from pg_database d where d.datname = current_database())
+              and h.locktype = 'relation' and h.relation = (wanted ->> 'oid')::oid
+              and h.granted and not jsonb_exists(wanted -> 'compatible_modes', h.mode);
+          end if;
           if not is_held then
             begin
               execute concat(wanted ->> 'command', wanted ->> 'nowait');

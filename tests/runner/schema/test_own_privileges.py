@@ -1,0 +1,46 @@
+"""What a user has granted or revoked by hand needs no second step after an upgrade."""
+
+from psycopg.conninfo import make_conninfo
+
+from rdq_runner import migrate
+from tests.runner.schema.releases import LATEST
+from tests.runner.schema.ways import as_superuser, dump, execute
+
+TABLES_WITH = """
+    select relname from pg_class
+    where relnamespace = 'rdq'::regnamespace and relkind = 'r'
+      and has_table_privilege('{}', oid, '{}')"""
+# Its owner needs the privileges, and its caller the capabilities.
+WRAPPER = """
+    create schema jobs;
+    create function jobs.divide(n int) returns void language sql as 'select 1 / n';
+    create function jobs.try() returns text language plpgsql security definer as $$
+    declare
+      task_id constant uuid := rdq.guard('q', 'jobs', 'divide', '{"n": 0}');
+    begin
+      return (select outcome from rdq.rehearse('jobs', array[task_id]));
+    end $$"""
+
+
+def test_roles_with_grants_of_their_own_go_on_after_an_upgrade(new_role, bare, release_of):
+    backup, reader, definer, caller = (new_role() for _ in range(4))
+    release_of(LATEST).install(bare)
+    execute(
+        superuser := as_superuser(bare),
+        f"""{WRAPPER}; alter function jobs.try owner to {definer};
+        grant usage on schema rdq, jobs to {backup}, {reader}, {definer}, {caller};
+        grant select on all tables in schema rdq to {backup};
+        grant select on rdq.task to {reader};
+        grant execute on all functions in schema rdq to {definer};
+        select rdq.create_queue('q'), rdq.grant_access('{caller}', 'admin');
+        revoke select on pg_locks, pg_stat_activity from public""",
+    )
+
+    migrate(bare)
+    migrate(bare)
+
+    dump(make_conninfo(bare, options=f"-c role={backup}"))
+    as_caller = make_conninfo(bare, options=f"-c role={caller}")
+    assert execute(as_caller, "select jobs.try()") == [("FAILS",)]
+    assert execute(superuser, TABLES_WITH.format(backup, "insert, update, delete")) == []
+    assert execute(superuser, TABLES_WITH.format(reader, "select")) == [("task",)]
