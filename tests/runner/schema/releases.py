@@ -31,6 +31,9 @@ VERSIONS = {
     SIXTH: "0.2.15",
     LATEST: "0.2.23",
 }
+REVISION_25, REVISION_26, REVISION_29 = "dd9d8674", "3e77fd0c", "dfc6fd62"
+# The other sets of tables since the latest release. Only their stored rows are tested.
+INTERIM_VERSIONS = {REVISION_25: "0.2.25", REVISION_26: "0.2.26", REVISION_29: "0.2.29"}
 # The checkout has the revision of the latest release until `make release` raises it.
 OLDER = [commit for commit, version in VERSIONS.items() if version != NEEDED_SCHEMA]
 # All that a release needs to run. Up to 0.5.0, the optional packages were at the top.
@@ -59,8 +62,9 @@ class Release:
 
     def install(self, dsn):
         self.run(dsn, "migrate")
+        version = (VERSIONS | INTERIM_VERSIONS)[self.commit]
         with psycopg.connect(dsn) as db:
-            assert db.execute("select rdq.version()").fetchall() == [(VERSIONS[self.commit],)]
+            assert db.execute("select rdq.version()").fetchall() == [(version,)]
 
     def run(self, dsn, *words):
         """Run its ``rdq-runner``, which must succeed, and return what that printed."""

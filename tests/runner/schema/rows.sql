@@ -214,6 +214,31 @@ select rdq.create_queue('ahead', '{"lease": "1 hour"}'), rdq.submit('ahead', 'h'
 select count(*) from rdq.claim_ahead('{ahead}', 'prefetcher', 1);
 \endif
 
+select to_regclass('rdq.withdrawal') is not null as since_revision_24,
+  to_regclass('rdq.horizon') is not null as since_revision_27,
+  to_regclass('rdq.saved_value') is not null as since_revision_30 \gset
+
+\if :since_revision_24
+update rdq.source set awaited_groups = '{shipping}' where queue = 'billing';
+\endif
+
+\if :since_revision_27
+-- What ticks and claims write only under an old snapshot.
+insert into rdq.horizon values (1, now(), now(), now());
+insert into rdq.lane_floor values (rdq._lane_id('plain', 'a'), now(), false, default, 'plain', 1, now(), 1, now(), now());
+insert into rdq.gate_spill values (rdq._lane_id('plain', 'a'), 1, now(), 'plain');
+insert into rdq.upkeep_mark values ('plain', now(), 'epoch', 'epoch', 'epoch', 'epoch') on conflict do nothing;
+\endif
+
+\if :since_revision_30
+-- A task that snoozes with a checkpoint and a result, and the deadline of a parked task.
+select rdq.create_queue('mailings'), rdq.submit('mailings', 'h', 'x');
+select task_id as id, claim_token as token from rdq.claim('{mailings}', 'w') \gset
+select rdq.save_checkpoint(:'id', :'token', '60'), rdq.save_result(:'id', :'token', '"sent"');
+select rdq.snooze(:'id', :'token', '1 day');
+insert into rdq.parked_deadline values (:'id', 1, '2999-01-01');
+\endif
+
 -- This comes last, because a tick would delete it.
 \if :has_stacks
 insert into rdq.loose_stack select gen_random_uuid(), key from rdq.stack;

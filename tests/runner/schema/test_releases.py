@@ -22,8 +22,10 @@ from tests.runner.schema.releases import (
     FIFTH,
     FIRST,
     FOURTH,
+    INTERIM_VERSIONS,
     LATEST,
     OLDER,
+    REVISION_29,
     SECOND,
     SIXTH,
     THIRD,
@@ -188,22 +190,23 @@ def test_an_upgrade_waits_for_no_table_that_it_leaves_as_it_is(old, tables, upgr
 
 
 # Revisions 8 and 9 have the tables of 10.
+BETWEEN_RELEASES = ["2315e8f", "6a971a7", "4ff38f1", "f4a9cc74", *INTERIM_VERSIONS]
+USUAL_UPGRADES = [
+    *product(WAYS, [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, LATEST]),
+    (with_psql, REVISION_29),
+]
+
+
 @pytest.mark.parametrize(
-    "commit",
+    ("upgrade", "commit"),
     [
-        FIRST,
-        SECOND,
-        THIRD,
-        FOURTH,
-        FIFTH,
-        SIXTH,
-        LATEST,
+        *USUAL_UPGRADES,
         *thorough(
-            ["2315e8f", "6a971a7", "4ff38f1", "f4a9cc74"], reason="repeats: between releases"
+            [pair for pair in product(WAYS, BETWEEN_RELEASES) if pair not in USUAL_UPGRADES],
+            reason="repeats: between releases",
         ),
     ],
 )
-@pytest.mark.parametrize("upgrade", WAYS)
 def test_every_row_is_there_as_it_was_in_the_schema_of_an_installation(
     old_to_read, new, worker, installation
 ):
