@@ -104,7 +104,7 @@ begin
     if locked = any (followed) then
       envelope := envelope || jsonb_build_object('recover_since', (select r.since from rdq.recovery_queue r where r.queue = envelope ->> 'queue'));
     end if;
-    envelopes := envelopes || envelope;
+    envelopes := envelopes || (envelope || rdq._fields_of_move(envelope));
     taken := taken || locked;
     bytes := bytes + pg_column_size(envelope);
     exit when bytes > 4194304;
@@ -121,12 +121,42 @@ begin
 end
 $$;
 
--- Orders the copies of a task: the greatest has come furthest, or was submitted first.
+-- Returns the envelope_version with which a task moves if it has saved a value or snoozed. A node that would drop the
+-- values, or charge the snoozes to max_releases, refuses it, whichever release of the command drains.
+create or replace function rdq._resuming_version() returns jsonb
+language sql immutable
+return jsonb '1.1';
+
+-- Returns what a move adds to an envelope. for_recovery has the columns of its attempts that no envelope shows, and by
+-- which recovery decides whether and when to send the task.
+create or replace function rdq._fields_of_move(envelope jsonb) returns jsonb
+language plpgsql stable
+-- Runs with the settings of _take_out(). Reads attempt_pkey.
+as $$
+begin
+  return (
+    select jsonb_strip_nulls(jsonb_build_object(
+      'envelope_version',
+      case when envelope ? 'saved' or bool_or(rdq._is_snooze(a.outcome, a.error_type)) then rdq._resuming_version() end,
+      'for_recovery',
+      jsonb_agg(jsonb_build_object(
+        'attempt_no', a.attempt_no, 'asked_until', a.asked_until, 'life_deadline', a.life_deadline,
+        'is_refusal', a.is_refusal
+      )) filter (where num_nonnulls(a.asked_until, a.life_deadline, a.is_refusal) > 0)
+    ))
+    from rdq.attempt a
+    where a.task_id = (envelope ->> 'id')::uuid and envelope ->> 'status' <> 'SUCCEEDED'
+  );
+end
+$$;
+
+-- Orders the copies of a task: the greatest has come furthest, was submitted first, or has the later checkpoint.
 create or replace function rdq._progress(envelope jsonb) returns numeric[]
 language sql stable
 return array[
   (envelope ->> 'status' = 'SUCCEEDED')::integer, (envelope ->> 'redrive_count')::integer, jsonb_array_length(envelope -> 'attempts'),
-  (envelope ->> 'status' = 'DEAD')::integer, -extract(epoch from (envelope ->> 'created_at')::timestamptz)
+  (envelope ->> 'status' = 'DEAD')::integer, -extract(epoch from (envelope ->> 'created_at')::timestamptz),
+  coalesce(extract(epoch from (envelope #>> '{saved,checkpoint,saved_at}')::timestamptz), 0)
 ];
 
 -- Stores what _take_out() has returned on another node. Refuses (RD005, RD011) an id that belongs to other work.
@@ -148,6 +178,9 @@ begin
   for envelope in select e from jsonb_array_elements(envelopes) e order by (e ->> 'seq')::bigint loop
     recover_since := envelope ->> 'recover_since';
     envelope := envelope - 'recover_since';
+    if envelope -> 'envelope_version' = rdq._resuming_version() then
+      envelope := envelope || '{"envelope_version": 1}';
+    end if;
     perform rdq._check_envelope(envelope);
     id := envelope ->> 'id';
     -- Retention was about to delete it on the old node.
@@ -159,6 +192,12 @@ begin
       perform rdq._import_task(envelope);
     end if;
     perform rdq._import_state(envelope, true);
+    if envelope ? 'for_recovery' then
+      update rdq.attempt a
+      set (asked_until, life_deadline, is_refusal) = (moved.asked_until, moved.life_deadline, moved.is_refusal)
+      from jsonb_populate_recordset(null::rdq.attempt, envelope -> 'for_recovery') moved
+      where a.task_id = id and a.attempt_no = moved.attempt_no;
+    end if;
     stored := stored || id;
     -- Recovery goes on following the task, although a new node has had the setting only since it was added.
     update rdq.recovery_queue r set since = recover_since where r.queue = envelope ->> 'queue' and r.since > recover_since;

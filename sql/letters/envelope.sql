@@ -27,7 +27,7 @@ begin
   ) >= 268435456 then
     raise program_limit_exceeded;
   end if;
-  select t.status, t.attempt_count, t.redrive_count, t.next_attempt_at, t.give_up_at into state
+  select t.status, t.attempt_count, t.redrive_count, t.next_attempt_at, t.give_up_at, t.dead_reason into state
   from rdq.tasks t
   where t.task_id = task.id;
   return jsonb_build_object(
@@ -38,7 +38,11 @@ begin
     -- The view has no status and no life for a task whose rows somebody has deleted by hand.
     'status', coalesce(state.status, 'SUCCEEDED'), 'redrive_count', coalesce(state.redrive_count, 0),
     'attempt_count', state.attempt_count, 'next_attempt_at', state.next_attempt_at,
-    'deadline_at', case when state.status in ('PENDING', 'IN_FLIGHT') then state.give_up_at end,
+    'deadline_at', case
+      when state.status in ('PENDING', 'IN_FLIGHT') then state.give_up_at
+      when state.dead_reason = 'BEHIND'
+        then (select k.give_up_at from rdq._kept_deadline(task.id, state.redrive_count) k)
+    end,
     'dead', (
       select jsonb_build_object(
         'life', d.life, 'dead_at', d.dead_at, 'reason', d.reason, 'error_class', d.error_class, 'error_type', d.error_type,

@@ -323,6 +323,11 @@ begin
   end if;
   -- These would be left from a copy of the task that was deleted by hand.
   delete from rdq.saved_value s where s.task_id = id;
+  if envelope #>> '{dead,reason}' = 'BEHIND' then
+    delete from rdq.parked_deadline p where p.task_id = id;
+    insert into rdq.parked_deadline (task_id, life, give_up_at)
+    select id, last_life, (envelope ->> 'deadline_at')::timestamptz where envelope ->> 'deadline_at' is not null;
+  end if;
   if envelope ?| '{checkpoint,result,saved}' then
     perform rdq._import_saved_value(envelope, 'checkpoint'), rdq._import_saved_value(envelope, 'result');
   end if;
@@ -374,7 +379,8 @@ begin
     rdq._check_saved_value(its_kind, given);
   insert into rdq.saved_value (task_id, kind, value, problem, attempt_no, saved_at)
   select
-    id, its_kind, given, case when given is null then rdq._clip_message(about ->> 'problem') end,
+    id, its_kind, given,
+    case when given is null or its_kind = 'checkpoint' then rdq._clip_message(about ->> 'problem') end,
     -- rdq.result shows only what the last attempt has saved.
     coalesce(
       about ->> 'attempt_no', case its_kind when 'result' then envelope #>> '{attempts,-1,attempt_no}' end
