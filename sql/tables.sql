@@ -355,7 +355,7 @@ create table rdq.saved_value (
   -- 'checkpoint', or 'result' for a return value. A row of the kind 'resumed' has no value: see _note_resumed().
   kind text collate "C" not null,
   value jsonb,
-  -- Why a return value could not be stored. The value is null then.
+  -- Why a return value could not be stored. The value is null then. For a checkpoint, see _doubt_checkpoints().
   problem text collate "C",
   -- The attempt that saved it; null if a person has set it.
   attempt_no integer,

@@ -137,6 +137,7 @@ begin
       ),
       case
         when t.may_be_stale and rdq._is_superseded(t.id) then 'superseded'
+        when (t.letter).life > 0 and rdq._has_doubted_checkpoint(t.id) then 'checkpoint'
         -- It runs, or is about to.
         when t.is_out or (t.letter).task_id is null and (t.due_at > moment + interval '1 second') is not true
           then 'under_way'

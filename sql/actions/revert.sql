@@ -20,6 +20,7 @@ declare
   sent uuid[];
   fates jsonb := '[]';
   counts rdq.run;
+  doubted bigint;
 begin
   if run.finished_at is null then
     run := rdq._steer(run, 'cancel', reason collate "C");
@@ -62,7 +63,8 @@ begin
   where f.tasks > 0;
   reverted := coalesce((skipped_why -> 'done')::bigint, 0);
   skipped := greatest(run.done - reverted, 0);
-  skipped_why := coalesce(skipped_why - 'done', '{}');
+  doubted := skipped_why -> 'doubted';
+  skipped_why := coalesce(skipped_why - 'done' - 'doubted', '{}');
   if skipped > rdq._sum(skipped_why) then
     skipped_why := skipped_why || jsonb_build_object(
       case when run.edit is null then 'dead' else 'changed' end,
@@ -73,6 +75,7 @@ begin
   perform rdq._saved(run);
   summary := concat_ws('; ',
     case reverted when 0 then 'nothing was reverted' else reverted || rdq._inflected(' {task was|tasks were} taken back', reverted) end,
+    rdq._doubted_checkpoints_in_words(doubted),
     nullif(run.succeeded, 0) || rdq._inflected(' {has|have} succeeded, which cannot be undone', run.succeeded),
     (skipped_why ->> 'running') || rdq._inflected(' {is|are} running, so revert again when {it has|they have} ended', (skipped_why -> 'running')::bigint),
     (skipped_why ->> 'dead') || rdq._inflected(' {has|have} died again, and {stays|stay} where {it|they} died', (skipped_why -> 'dead')::bigint),
@@ -92,9 +95,12 @@ from you. It works in one transaction, and stops after half of the session''s `s
 can call it again; that were `reverted` before; that are `dead` again and had no edit; that were `retrying` before, and have failed again; and that somebody
 has `changed` since. So only the last edit of a task can be undone, and only while the audit has it.
 
+A checkpoint stays. If it was saved for the payload or handler that is taken back, `summary` warns of that, and recovery
+leaves the letter to you.
+
 Errors: RD003, RD004 (the run is no redrive), RD010.';
 
--- Reverts some tasks of a redrive, and counts them by their fate.
+-- Reverts some tasks of a redrive, and counts them by their fate. Those that are 'doubted' are also 'done'.
 create or replace function rdq._take_back(run rdq.run, task_ids uuid[], patterns text[], reason text)
 returns table (fate text, queue text, tasks bigint)
 language plpgsql
@@ -109,6 +115,7 @@ declare
   deaths rdq.dead[];
   backoffs rdq._ticket[];
   untouched uuid[];
+  unedited uuid[];
 begin
   perform rdq._recall(task_ids) where not run.is_recovery;
   for task in
@@ -130,6 +137,9 @@ begin
     continue when verdict is null;
     fates := fates || verdict;
     queues := queues || task.queue;
+    if verdict = 'done' and run.edit is not null and not task.was_parked then
+      unedited := unedited || task.id;
+    end if;
     continue when verdict <> 'done' or task.is_dead;
     if (task.sent).route ? 'seconds_left' then
       backoffs := backoffs || rdq._new_ticket(
@@ -153,6 +163,10 @@ begin
   perform rdq._schedule(backoffs, ahead => '0') where backoffs is not null;
   perform rdq._bury(deaths) where deaths is not null;
   perform rdq._put_back_letters(run, unrun) where unrun is not null;
+  return query
+  select 'doubted', null, rdq._doubt_checkpoints(
+    unedited || array(select o.task_id from unnest(unrun) o where (o.letter).handler <> run.to_handler), run.began_at
+  );
   return query select f.fate, f.queue, count(*) from unnest(fates, queues) f (fate, queue) group by 1, 2;
 end
 $$;

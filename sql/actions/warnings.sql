@@ -51,7 +51,7 @@ begin
         least(stride * count(*) filter (where t.span > interval '0' and t.span < short), run.matched) as short_span,
         least(stride * count(*) filter (
           where t.dedupe_key is not null and (d.blocks and d.queue = coalesce(run.to_queue, d.queue)) is not true
-            and rdq._is_key_held(coalesce(run.to_queue, d.queue), rdq._key_hash(t.dedupe_key))
+            and rdq._is_left_to_holder(d.task_id, coalesce(run.to_queue, d.queue), rdq._key_hash(t.dedupe_key))
         ), run.matched) as key_held,
         least(stride * count(*) filter (where t.withdrawn_at > rdq._overrules_until(run)), run.matched) as withdrawn,
         least(stride * count(*) filter (where t.withdrawn_at <= rdq._overrules_until(run)), run.matched) as overruled
@@ -207,7 +207,12 @@ language plpgsql stable
 as $$
 begin
   if num_nonnulls(run.patch, run.edit, run.to_handler) = 0 then
-    return '{}';
+    return array(
+      select rdq._doubted_checkpoints_in_words(count(*))
+      from rdq._letters_of(run, criteria, task_ids) d
+      where exists (select from rdq.saved_value) and d.life > 0 and rdq._has_doubted_checkpoint(d.task_id)
+      having count(*) > 0
+    );
   end if;
   -- No sample, which could miss the one mailing among many letters.
   return array(
@@ -219,6 +224,18 @@ begin
     cross join lateral rdq._saved_values(d.task_id) s
     where exists (select from rdq.saved_value) and s.kind = 'checkpoint'
     having count(*) > 0
+  );
+end
+$$;
+
+-- Warns of so many tasks whose checkpoints are in doubt; null for none.
+create or replace function rdq._doubted_checkpoints_in_words(tasks bigint) returns text
+language plpgsql stable
+as $$
+begin
+  return nullif(tasks, 0) || rdq._inflected(
+    ' {has|have} a checkpoint from a redrive with another payload or handler, and may skip work: set or clear it '
+    'before you redrive {the task|them}', tasks
   );
 end
 $$;

@@ -119,6 +119,35 @@ begin
 end
 $$;
 
+-- Marks the checkpoints that were saved since a time, for a payload or handler that a revert has taken away. To go on
+-- from one may skip work, and to clear it repeats work, so recovery leaves its letter to a person. The next save ends
+-- the doubt. The caller has locked the tickets. Returns how many it has marked.
+create or replace function rdq._doubt_checkpoints(task_ids uuid[], since timestamptz) returns bigint
+language plpgsql
+-- Runs with the settings of revert_run().
+as $$
+declare
+  marked bigint;
+begin
+  update rdq.saved_value s
+  set problem = 'it was saved during a redrive that was reverted'
+  where s.task_id = any (task_ids) and s.kind = 'checkpoint' and s.saved_at >= since;
+  get diagnostics marked = row_count;
+  return marked;
+end
+$$;
+
+-- Tells whether _doubt_checkpoints() has marked the checkpoint of a task.
+create or replace function rdq._has_doubted_checkpoint(id uuid) returns boolean
+language plpgsql stable
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  return exists (select from rdq._saved_values(id) s where s.kind = 'checkpoint' and s.problem is not null);
+end
+$$;
+
 -- Refuses a value that is too large (RD006) or nested too deeply (RD002).
 create or replace function rdq._check_saved_value(kind text, value jsonb) returns void
 language plpgsql stable

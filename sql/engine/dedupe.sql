@@ -166,27 +166,35 @@ begin
   return array(
     select k.id
     from (
-      select t.id, t.dedupe_key, q.queue, row_number() over (
-        partition by q.queue, t.dedupe_key
-        -- A withdrawn letter does not do the work of its replacement.
-        order by
+      select t.id, t.dedupe_key, t.queue, row_number() over line > 1 and t.is_withdrawn
+        or count(*) filter (where not t.misses_changes) over line > 0 as is_left_to_earlier
+      from (
+        select t.id, t.dedupe_key, q.queue, coalesce(t.seq, rdq._seq_at(t.created_at)) as seq,
           exists (select from rdq.withdrawal)
-            and rdq._is_withdrawn(t.id, (select x.life from rdq.dead x where x.task_id = t.id)),
-          coalesce(t.seq, rdq._seq_at(t.created_at)), t.id
-      ) as place
-      from rdq.task t
-      cross join lateral (select coalesce(to_queue collate "C", t.queue)) q (queue)
-      where t.id = any (task_ids) and t.dedupe_key is not null
+            and rdq._is_withdrawn(t.id, (select x.life from rdq.dead x where x.task_id = t.id)) as is_withdrawn,
+          exists (select from rdq.saved_value) and rdq._misses_changes(t.id, q.queue) as misses_changes
+        from rdq.task t
+        cross join lateral (select coalesce(to_queue collate "C", t.queue)) q (queue)
+        where t.id = any (task_ids) and t.dedupe_key is not null
+        offset 0
+      ) t
+      window line as (
+        partition by t.queue, t.dedupe_key
+        -- A withdrawn letter does not do the work of its replacement.
+        order by t.is_withdrawn, t.seq, t.id
+        rows between unbounded preceding and 1 preceding
+      )
     ) k
     where case when (select x.blocks and x.queue = k.queue from rdq.dead x where x.task_id = k.id) is not true then
-      k.place > 1 or rdq._is_key_held(k.queue, rdq._key_hash(k.dedupe_key))
+      k.is_left_to_earlier or rdq._is_left_to_holder(k.id, k.queue, rdq._key_hash(k.dedupe_key))
     end
   );
 end
 $$;
 
--- Tells whether a holder of a key can do the work of another task.
-create or replace function rdq._is_key_held(queue text, key_hash bytea) returns boolean
+-- Tells whether a holder of a letter's key does its work. A newer one with a checkpoint counts too, because an older
+-- payload must not undo it.
+create or replace function rdq._is_left_to_holder(letter_id uuid, queue text, key_hash bytea) returns boolean
 language plpgsql stable
 set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
@@ -195,7 +203,22 @@ begin
   return exists (
     select from rdq._holders(queue, key_hash) h
     where rdq._takes_work(h.task_id) and not rdq._is_withdrawn(h.task_id, (select d.life from rdq.due d where d.task_id = h.task_id))
+      and case when exists (select from rdq.saved_value) and rdq._misses_changes(h.task_id, h.queue)
+        then (select t.created_at from rdq.task t where t.id = h.task_id)
+          > (select t.created_at from rdq.task t where t.id = letter_id)
+        else true
+      end
   );
+end
+$$;
+
+-- Tells whether a later change of a task's key needs a task of its own, as it would get from a submit (join.sql).
+create or replace function rdq._misses_changes(task_id uuid, queue text) returns boolean
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  return rdq._has_checkpoint(task_id) and rdq._dedupes_waiting(array[queue]) <> '{}';
 end
 $$;
 
@@ -211,7 +234,7 @@ begin
   return coalesce(
     (select true from rdq.redriven r
       where r.task_id = holder and (r.recovery_id is not null and r.outcome is null and (r.letter).task_id is not null) is true limit 1),
-    (select rdq._is_unfit(d, moment) from rdq.due d where d.task_id = holder),
+    (select rdq._is_unfit(d, greatest(moment, d.due_at)) from rdq.due d where d.task_id = holder),
     (
       select case when l.expires_at <= moment and l.give_up_at <= moment then rdq._sql_session(holder) is null end
       from rdq.lease l

@@ -221,7 +221,7 @@ class Task:
         """Whether it is live, and runs or can still run."""
         if self.expires:
             return self.give_up is None or self.expires.or_later(self.give_up).low > now.high
-        return self.live and self.runnable(settings, now)
+        return self.live and self.runnable(settings, self.due.or_later(now) if self.due else now)
 
     def wait(self, due: Window) -> None:
         self._let_go()
