@@ -65,7 +65,13 @@ as $$
     from pg_roles r
   )
   select distinct on (r.rolname)
-    'warning', 'role ' || rdq._one_line(r.rolname),
+    -- Grants that nothing uses harm nobody, and a warning fails the doctor's command.
+    case when exists (
+      select from pg_stat_activity s
+      where s.usesysid = r.oid and s.datname = current_database()
+        and s.application_name like case when r.lacks_all then 'rdq-%' else 'rdq-server' end
+    ) then 'warning' else 'info' end,
+    'role ' || rdq._one_line(r.rolname),
     format(
       'it may execute rdq.%s, but lacks the capability %s, which it needs if it %s. Otherwise give it the one for its '
       'own work (producer, worker, viewer or operator), or revoke its grants', p.proname, c.capability, c.purpose

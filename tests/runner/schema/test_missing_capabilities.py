@@ -55,3 +55,14 @@ def test_the_capability_fits_the_grants_and_a_role_that_works_is_left_alone(new_
         f"select rdq.grant_access('{role}', '{capability}')"
         for role, capability in {reporter: "worker", watcher: "viewer", login: "server"}.items()
     }
+
+
+def test_grants_that_nothing_uses_do_not_make_the_doctor_fail(new_role, installed):
+    execute(installed, GRANTS.format(role := new_role(), ALL))
+    execute(as_superuser(installed), f"alter role {role} login password 'secret'")
+    severity = f"select severity from rdq.doctor() where subject = 'role {role}'"
+    login = {"user": role, "password": "secret", "options": ""}
+    with psycopg.connect(installed, **login, autocommit=True) as session:
+        assert execute(installed, severity) == [("info",)]
+        session.execute("set application_name = 'rdq-server'")
+        assert execute(installed, severity) == [("warning",)]
