@@ -9,6 +9,9 @@ from rdq_admin.operations.statements import Arguments, Statement, call, filtered
 FILTERS: Final = ("queue", "cause", "fingerprint", "fingerprints", "lane", "handler")
 """The keys of a filter that `listed` takes."""
 
+MOST_ADVISED: Final = 100
+"""Advice costs far more than a row of a list, so that of a thousand causes would time out."""
+
 MAY_ADVISE: Final = Statement(
     "select true as may where has_function_privilege("
     "to_regprocedure('rdq.cause_advice(text, text[], text)'), 'execute')"
@@ -26,7 +29,10 @@ def advice(causes: Sequence[Mapping[str, Any]], lane: object) -> Statement:
 
 
 def advised_causes(filters: Arguments, may_advise: bool, **paging: object) -> Statement:
-    """Return ``rdq.causes`` with `latest_error` and `advice`; these are null without the right."""
+    """Return ``rdq.causes`` with `latest_error` and `advice`.
+
+    These are null without the right, and after the first `MOST_ADVISED` rows.
+    """
     causes = filtered("causes", filters, **paging)
     arguments, added = causes.arguments, "select null as latest_error, null as advice"
     if may_advise:
@@ -36,9 +42,13 @@ def advised_causes(filters: Arguments, may_advise: bool, **paging: object) -> St
             " coalesce(json_agg(a), '[]') as advice"
             " from rdq.cause_advice(c.queue, c.fingerprints, %(lane)s) a"
         )
-    return Statement(
-        f"select * from ({causes.text}) c, lateral ({added}) a", arguments, causes.name
+    # With "offset 0", the condition is tested before the call.
+    text = (
+        f"with c as materialized ({causes.text}) select * from c left join lateral ("
+        f"select * from ({added} offset 0) a"
+        f" where c.page in (select f.page from c f limit {MOST_ADVISED}) offset 0) a on true"
     )
+    return Statement(text, arguments, causes.name)
 
 
 def needs_person(rows: Sequence[Mapping[str, Any]]) -> bool:

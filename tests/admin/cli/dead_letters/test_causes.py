@@ -2,7 +2,11 @@
 
 import json
 
+import pytest
+
+from rdq_admin.operations import recovery
 from tests.admin.cli.conftest import Rdq
+from tests.conftest import Connection
 from tests.support.dead_letters import Dead
 
 
@@ -29,3 +33,17 @@ def test_a_resolved_cause_that_comes_back_is_shown_as_reopened(rdq: Rdq, dead: D
     assert "RESOLVED" in noted.stdout
     dead.letters(1)
     assert "REOPENED" in rdq("dlq", "notes").stdout
+
+
+def test_a_long_list_asks_for_the_advice_of_its_first_causes_only(
+    dead: Dead, db: Connection, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(recovery, "MOST_ADVISED", 2)
+    for count, error_type in enumerate(("Rare", "Usual", "Frequent"), 1):
+        dead.letters(count, error_type=error_type)
+    listed = recovery.advised_causes({}, may_advise=True)
+    rows = db.execute(f"select dead, advice is not null from ({listed.text}) c", listed.arguments)
+    assert rows.fetchall() == [(3, True), (2, True), (1, False)]
+    plan = db.execute(f"explain analyze {listed.text}", listed.arguments)
+    [scan] = [line for (line,) in plan if "Scan on cause_advice" in line]
+    assert "loops=2" in scan
