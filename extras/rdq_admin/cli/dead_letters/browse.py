@@ -29,7 +29,7 @@ from rdq_admin.operations import queries
 from rdq_admin.operations.parsing.payloads import unframed
 from rdq_admin.operations.statements import Arguments, filtered
 from rdq_admin.operations.wording import origins, snoozes, stacks
-from rdq_admin.operations.wording.answers import answer, blame, extra_attempt, is_resent
+from rdq_admin.operations.wording.answers import blame, exchange_fields, extra_attempt, is_resent
 from rdq_runner.text.terminal import visible
 
 LIST_COLUMNS: Final = (
@@ -343,8 +343,7 @@ def _describe(envelope: Row, attempts: list[Row], output: Output, now: datetime)
     for name in ("dead", "payload", "envelope_version"):
         shown.pop(name, None)
     shown["message"] = shown["message"] or _presumption(last)
-    if said := answer(last.get("detail")):
-        shown["answer"] = said
+    shown |= exchange_fields(last.get("detail"))
     if why := blame(last.get("detail")):
         shown["blame"] = why
     if not died_waiting and (extra := extra_attempt(last.get("detail"))):

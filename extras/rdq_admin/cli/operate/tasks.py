@@ -30,7 +30,7 @@ from rdq_admin.cli.sources import mention_sources, mention_way_back
 from rdq_admin.cli.typed import Word
 from rdq_admin.operations import queries
 from rdq_admin.operations.wording import snoozes
-from rdq_admin.operations.wording.answers import answer
+from rdq_admin.operations.wording.answers import exchange_fields
 
 _TIMES: Final = {
     "PENDING": "next_attempt_at",
@@ -124,7 +124,7 @@ def _show(session: CommandSession, output: Output, task_id: UUID) -> None:
             row["attempt_count"] += f", the limit for {reason}"
         row = {name: value for name, value in row.items() if value or name not in _IF_SET}
         for attempt in session.query("history", task_id=task_id, max_rows=1):
-            row |= {"answer": said} if (said := answer(attempt["detail"])) else {}
+            row |= exchange_fields(attempt["detail"])
             row |= {"snoozed": snoozes.summary(attempt)} if snoozes.is_snooze(attempt) else {}
     else:
         row["why"] = why.reasons_if_permitted(session, task_id)

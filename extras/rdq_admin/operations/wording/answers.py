@@ -38,6 +38,17 @@ def is_resent(detail: object) -> bool:
     return isinstance(detail, dict) and detail.get("resent") is True
 
 
+def exchange_fields(detail: object) -> dict[str, str]:
+    """Return what a command that shows one task says of the request and answer of an attempt."""
+    fields = {"answer": said} if (said := answer(detail)) else {}
+    match detail:
+        case {"headers": {"www-authenticate": str(challenge)}}:
+            fields["www-authenticate"] = challenge
+    if is_resent(detail):
+        fields["resent"] = "the request was sent twice, because a reused connection was stale"
+    return fields
+
+
 def extra_attempt(detail: object) -> str | None:
     """Say that recovery has added an attempt, if it has."""
     match detail:

@@ -171,6 +171,20 @@ def test_a_task_is_shown_and_cancelled(rdq: Rdq, dead: Dead, db: Connection) -> 
     rdq("task", "show", uuid4(), exits=4)
 
 
+def test_a_resend_and_the_challenge_of_a_401_are_shown(
+    rdq: Rdq, dead: Dead, db: Connection
+) -> None:
+    challenge = f'Bearer error="invalid_token" {EVIL}'
+    detail = {"status": 401, "body": "", "resent": True, "headers": {"www-authenticate": challenge}}
+    error = json.dumps({"type": "http.401", "class": "PERMANENT", "detail": detail})
+    [(task_id,)] = db.execute("select rdq.submit('payments', 'charge', 'x', error => %s)", [error])
+    for group in ("task", "dlq"):
+        shown = rdq(group, "show", task_id).stdout
+        assert re.search(r'www-authenticate +Bearer error="invalid_token"', shown)
+        assert "sent twice" in shown
+        assert acts(shown) == []
+
+
 def test_the_audit_is_filtered(rdq: Rdq, dead: Dead) -> None:
     [one, other] = dead.letters(2)
     rdq("dlq", "purge", one, "--actor", "jane", "--reason", "a test")
