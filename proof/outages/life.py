@@ -35,7 +35,6 @@ LONGEST_IDLE: Final = 5 * MINUTE
 ATTENTIVE: Final = 75 * MINUTE
 """So long after a success, a message or a changed error, no review is over `LONGEST_IDLE` late."""
 
-_CHAT: Final = {"queue": "chat", "handler": "say"}
 _SUBMIT: Final = """
     select rdq.submit('q', %s, %s::text, lane => %s, dedupe_key => %s, error => %s::jsonb)"""
 _CLAIM: Final = "select task_id, claim_token from rdq.claim('{q}', %s, %s, code_version => %s)"
@@ -180,7 +179,6 @@ class _Session:
         for second in world.deploys:
             self._plan(second, self._deploy)
         self._plan(world.upgrade_at, upgrade)
-        self._plan(world.upgrade_at, self._group_handlers)
         self._plan(world.redrive_at, self._redrive)
         if world.pause:
             self._plan(world.pause.since, partial(self._switch, "pause", world.pause))
@@ -189,9 +187,8 @@ class _Session:
     def live(self) -> Life:
         db, clock = self._db, self._clock
         db.execute("select rdq.create_queue('chat')")
-        recover = {"recover": True, "on_event": _CHAT}
+        recover = {"recover": True, "on_event": {"queue": "chat", "handler": "say"}}
         db.execute("select rdq.create_queue('q', %s)", [Jsonb(self._world.settings | recover)])
-        self._group_handlers()
         last_second = max(self._world.end, self._world.jobs[-1].at) + WITHIN + 8 * HOUR
         if self._world.is_endless:
             last_second = self._world.end - MINUTE
@@ -339,11 +336,6 @@ class _Session:
         for payload, _ in self._db.execute(_LISTEN).fetchall():
             self._life.messages.append(Message(self._clock.now, json.loads(payload), dead))
             self._news_at = self._clock.now
-
-    def _group_handlers(self) -> None:
-        grouped = {"on_event": _CHAT | {"group_handlers": True}}
-        with suppress(DatabaseError):  # an older release refuses the key
-            self._db.execute("select rdq.alter_queue('q', %s)", [Jsonb(grouped)])
 
     def _deploy(self) -> None:
         self._db.execute("select rdq.runner_gone(%s)", [self._runner])

@@ -265,7 +265,7 @@ $$;
 
 -- The settings
 
--- Tells whether a value is valid for on_dead, or for on_event apart from its key group_handlers.
+-- Tells whether a value is valid for on_dead or on_event.
 create or replace function rdq._is_event_target(value jsonb) returns boolean
 language sql immutable
 return case jsonb_typeof(value) when 'object' then coalesce(

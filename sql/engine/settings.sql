@@ -173,12 +173,6 @@ begin
       wanted := 'an object with the names "queue" and "handler", and optionally "console_url": an http or https URL of at '
         'most 500 characters, without user or query';
       if rdq._is_event_target(value) then return value; end if;
-      if key = 'on_event' then
-        wanted := wanted || '; and "group_handlers": true or false';
-        if jsonb_typeof(value -> 'group_handlers') = 'boolean' then
-          if rdq._is_event_target(value - 'group_handlers') then return value; end if;
-        end if;
-      end if;
     when kind = 'rules' then
       wanted := 'an array of {"match": glob on error_type, "class": "TRANSIENT", "PERMANENT" or "AMBIGUOUS"}, at most 256 KiB';
       if rdq._are_error_rules(value) then return value; end if;

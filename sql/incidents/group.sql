@@ -5,9 +5,6 @@
 --
 -- Peers are a guess, since two services may fail alike. So they only share messages: each is probed and judged by
 -- itself, and review.sql tells of one that no message has named.
---
--- A program may route events by their handler or fingerprint, which rdq cannot see. So an outage has peers only if
--- on_event has group_handlers.
 
 -- Returns the open incidents of the same outage, the latest first.
 create or replace function rdq._outage(incident rdq.incident_record) returns setof rdq.incident_record
@@ -45,10 +42,7 @@ declare
   -- Each lane may be another partner, and gets messages of its own. That ends at the fifth, as for a single cause.
   announced_lanes constant integer := 5;
 begin
-  if incident.blames_destination is not true or not exists (
-    select from rdq.event_target s
-    where s.queue = incident.queue and s.setting = 'on_event' and s.target -> 'group_handlers' = 'true'
-  ) then
+  if incident.blames_destination is not true then
     return;
   end if;
   -- Reads incident_by_onset.

@@ -1,6 +1,6 @@
 begin;
 \ir ../../helpers/recovery.psql
-select plan(16);
+select plan(13);
 
 create function pg_temp.lose_of(handlers text, lanes integer default 0) returns void
 language sql
@@ -10,23 +10,6 @@ begin atomic
   select pg_temp.work();
   select pg_temp.tick();
 end;
-
-savepoint apart;
-select pg_temp.down(), pg_temp.lose_of('a b'), pg_temp.up(), pg_temp.live('1 minute', 8);
-select results_eq(
-  $$ select body ->> 'handler', string_agg(body ->> 'kind', ' ' order by body ->> 'at') from event
-    where handler = 'chat' group by 1, body ->> 'fingerprint' order by 1 $$,
-  $$ values ('a', 'new_cause cause_over'), ('b', 'new_cause cause_over') $$,
-  'by default, a program gets the start and the end of each handler');
-
-rollback to apart;
-select throws_ok(
-  $$ select rdq.alter_queue('q', '{"on_dead": {"queue": "r", "handler": "dead", "group_handlers": true}}') $$,
-  'RD002', null, 'deaths are never grouped');
-select throws_ok(
-  $$ select rdq.alter_queue('q', '{"on_event": {"queue": "r", "handler": "chat", "group_handlers": "yes"}}') $$,
-  'RD002', null, 'group_handlers is a boolean');
-select rdq.alter_queue('q', '{"on_event": {"queue": "r", "handler": "chat", "group_handlers": true}}');
 
 savepoint empty;
 select pg_temp.down(more => '{"type": "psycopg.OperationalError", "message": "closed"}'), pg_temp.lose_of('a b');
