@@ -58,6 +58,7 @@ _INTAKE: Final = "A queue whose tasks go back to a broker is served by its intak
 _DESTINATION: Final = "A released column of this view says where a broker's letter is sent."
 _KEEPS_TRYING: Final = "A message about an incident says whether recovery keeps trying."
 _OVERRULES: Final = "A withdrawal must know whether a run may yet send cancelled letters."
+_STOPPED: Final = "An extra attempt goes on after a snooze only while recovery still wants it."
 EXCEPTIONS: Final = {
     ("_read_cause", "_cause_members"): _NAMES,
     ("_read_cause", "_cause_names"): _NAMES,
@@ -80,6 +81,9 @@ EXCEPTIONS: Final = {
     ("_redriving_until", "run"): "A strict lane must know whether a run may yet send its letters.",
     ("_overrules_until", "run"): _OVERRULES,
     ("_overruled_until", "run"): _OVERRULES,
+    ("_resumed_extra", "incident_record"): _STOPPED,
+    ("_resumed_extra", "recovery_cause"): _STOPPED,
+    ("_resumed_extra", "recovery_task"): _STOPPED,
 }
 """The uses that may point upwards, as (user, used), each with its reason. None may write."""
 
