@@ -222,7 +222,7 @@ A task may run more than once, so its handler must be idempotent.
   send it until `expires`. The class `CANCELLED` keeps a call that its caller has cut off, as a `CANCELLED` dead letter
   with the error type `rdq.CallCancelled`. It joins no task and blocks no lane, and a later submit with its id and
   handler replaces it. The class `SNOOZED` is for a call that only has to wait until `run_at`. No failure is stored, and
-  if the deadline comes first, the task dies then. A batch takes neither class.
+  if the deadline comes first, the task dies then. A batch takes `SNOOZED`, though not by position, and no `CANCELLED`.
 - `task_id`: an id of your own. If a task of the queue has it already, the call returns the id and changes
   nothing, so you can safely repeat a submit. If that task was submitted with another handler or payload, the call
   is refused (RD011). Payloads are compared byte by byte; the other arguments are not compared. The id is not stored if

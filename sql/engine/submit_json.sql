@@ -156,8 +156,20 @@ begin
       select
         g.item, g.bytes, g.place, coalesce(g.handler, g.item ->> 'handler') as handler, g.item -> 'payload' as payload,
         g.item ->> 'payload_base64' as payload_base64, coalesce(g.content_type, g.item ->> 'content_type') as content_type,
-        rdq._zoned_time('run_at', g.item ->> 'run_at') as run_at, rdq._zoned_time('give_up_at', g.item ->> 'give_up_at') as give_up_at,
-        case jsonb_typeof(g.item -> 'error') when 'object' then rdq._clip_failure(g.item -> 'error') else nullif(g.item -> 'error', 'null') end as error,
+        -- As in hand_over(), a call that has snoozed has no failure, and waits at most until its deadline.
+        case
+          when g.item -> 'error' ->> 'class' = 'SNOOZED' then least(
+            coalesce(rdq._zoned_time('run_at', g.item ->> 'run_at'), moment),
+            rdq._zoned_time('give_up_at', g.item ->> 'give_up_at')
+          )
+          else rdq._zoned_time('run_at', g.item ->> 'run_at')
+        end as run_at,
+        rdq._zoned_time('give_up_at', g.item ->> 'give_up_at') as give_up_at,
+        case
+          when g.item -> 'error' ->> 'class' = 'SNOOZED' then null
+          when jsonb_typeof(g.item -> 'error') = 'object' then rdq._clip_failure(g.item -> 'error')
+          else nullif(g.item -> 'error', 'null')
+        end as error,
         (g.item ->> 'task_id')::uuid as task_id, g.item ->> 'lane' as lane
       from unnest(items, handlers, payloads, content_types) with ordinality as g (item, handler, bytes, content_type, place)
       where case
