@@ -19,10 +19,8 @@ import (
 const storePause = 200 * time.Millisecond
 
 // A server that does not notice that its client has gone would keep the task's id locked against
-// the next try.
-const limitIdleSQL = `
-	select set_config('idle_in_transaction_session_timeout', $1::text, true)
-	where current_setting('idle_in_transaction_session_timeout') = '0'`
+// the next try. Not set_config(), which a hardened database denies to applications.
+const limitIdleSQL = "set local idle_in_transaction_session_timeout = '%s'"
 
 const (
 	idleLimit     = "5s"
@@ -135,7 +133,7 @@ func (s storing) commit(ctx context.Context, conn borrowed, autocommit bool, sta
 	}
 	err := conn(ctx, autocommit, func(db query) error {
 		if !autocommit {
-			if err := db(ctx, nil, limitIdleSQL, idle); err != nil {
+			if err := db(ctx, nil, fmt.Sprintf(limitIdleSQL, idle)); err != nil {
 				return err
 			}
 		}

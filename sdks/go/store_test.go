@@ -196,3 +196,15 @@ func TestAGuardWarnsOnceOfAnIDThatIsNoUUID(t *testing.T) {
 	equal(t, warnings("order-42", "order-43"), 1)
 	equal(t, strings.Contains(log.String(), "order-42"), false)
 }
+
+func TestAFailedCallNeedsNoRightToSetConfig(t *testing.T) {
+	b := newBed(t)
+	// A revoke would reach the other tests, so a function that fails hides the real one.
+	b.exec("create schema " + b.queue + "; create function " + b.queue + ".set_config(text, text, bool) returns int return 1 / 0")
+	config := b.pool.Config()
+	config.ConnConfig.RuntimeParams["search_path"] = b.queue + ",pg_catalog"
+	pool := must(pgxpool.NewWithConfig(b.ctx, config))
+	defer pool.Close()
+	_, err := rdq.NewClient(pool, nil).Submit(b.ctx, Charge{}, &rdq.SubmitOpts{Queue: b.queue, Err: errDeclined})
+	b.ok(err)
+}

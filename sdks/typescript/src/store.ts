@@ -8,18 +8,21 @@ import { SHORT_LIMIT_MS, STORE_LIMIT_MS, type StorePatience } from "./patience.j
 
 /** The mean time between two tries of a call. */
 const STORE_PAUSE_MS = 200;
+const STATEMENT_LIMIT_MS = STORE_LIMIT_MS + 1000;
+const IDLE_LIMIT_MS = 5000;
+/** For a submit, because it counts the time in which a large batch is sent. */
+const LONG_IDLE_LIMIT_MS = 60_000;
 /**
  * A server that does not notice that its client has gone would keep the task's id locked against the next try. So it
  * gets limits too, unless it has some.
  */
-const begin = (statementMs: number, idleMs: number) => `begin; select set_config(name, value, true)
-from (values ('statement_timeout', '${statementMs}'), ('idle_in_transaction_session_timeout', '${idleMs}')) as l (name, value)
+const BEGIN_LIMITED = `begin; select set_config(name, value, true)
+from (
+  values ('statement_timeout', '${STATEMENT_LIMIT_MS}'), ('idle_in_transaction_session_timeout', '${IDLE_LIMIT_MS}')
+) as l (name, value)
 where current_setting(name) = '0'`;
-const IDLE_LIMIT_MS = 5000;
-/** For a submit, because it counts the time in which a large batch is sent. */
-const LONG_IDLE_LIMIT_MS = 60_000;
-const BEGIN_LIMITED = begin(STORE_LIMIT_MS + 1000, IDLE_LIMIT_MS);
-const BEGIN = begin(0, LONG_IDLE_LIMIT_MS);
+/** Not set_config(), which a hardened database denies to applications. */
+const BEGIN = `begin; set local idle_in_transaction_session_timeout = ${LONG_IDLE_LIMIT_MS}`;
 
 const NO_CONNECTION =
   "the pool had no free connection, or could not open one; give rdq a pool of its own, or use rdq.within(client)";
@@ -73,7 +76,7 @@ async function tryOn<T>(pool: pg.Pool, call: Storing<T>): Promise<T> {
   const limit = call.patience.beginTry(start);
   for (let stale = pool.idleCount; ; stale--) {
     const client = await (call.isLimited ? borrow(pool, call, start, limit) : pool.connect());
-    const autocommit = withoutTransactions.has(pool);
+    const autocommit = withoutTransactions.has(pool) || (!call.isLimited && isInTransaction(client));
     try {
       return await commit(client, call, autocommit, start);
     } catch (error) {
@@ -81,6 +84,14 @@ async function tryOn<T>(pool: pg.Pool, call: Storing<T>): Promise<T> {
       else if (!isOutage(error) || stale <= 0) throw error;
     }
   }
+}
+
+/**
+ * Tests often begin a transaction on a pool of one connection, which a submit must not commit. An older copy of pg
+ * cannot tell.
+ */
+function isInTransaction(client: Partial<pg.PoolClient>): boolean {
+  return client.getTransactionStatus?.() === "T";
 }
 
 async function borrow(pool: pg.Pool, { patience, callError }: Storing<unknown>, start: number, limit: number) {

@@ -8,6 +8,21 @@ const down = new Error("down");
 const fail = () => Promise.reject(down);
 const statuses = async (queue: string) => (await rows("select status from rdq.tasks where queue = $1", queue)).flat();
 
+test("a submit with an error needs no right to set_config, and commits no open transaction", async (t) => {
+  const type = await newType();
+  // A revoke would reach the other tests, so a function that fails hides the real one.
+  const schema = type.queue.replaceAll("-", "");
+  await pool.query(`create schema ${schema};
+    create function ${schema}.set_config(text, text, bool) returns int return 1 / 0`);
+  const single = new pg.Pool({ max: 1, idleTimeoutMillis: 0, options: `-c search_path=${schema},pg_catalog` });
+  t.after(() => single.end());
+  await new Rdq(single).submit(type, 1, { error: down });
+  await single.query("begin");
+  await new Rdq(single).submit(type, 2, { error: down });
+  await single.query("rollback");
+  assert.deepEqual(await statuses(type.queue), ["PENDING"]);
+});
+
 await describe("a guard", { concurrency: true }, () => {
   test("gives up on a full pool, says why, and neither stores later nor keeps a connection", async (t) => {
     const [type, full] = [await newType(), new pg.Pool({ max: 1 })];

@@ -30,10 +30,11 @@ final class Store {
   /** How long the server has to answer the cancel of a statement, before the connection is closed. */
   private static final int CANCEL_SECONDS = 2;
   private static final String CANCELLED = "57014";
-  /** A server that does not notice that its client has gone would keep the task's id locked against the next try. */
-  private static final String LIMIT_IDLE = """
-      select set_config('idle_in_transaction_session_timeout', '%s', true)
-      where current_setting('idle_in_transaction_session_timeout') = '0'""";
+  /**
+   * A server that does not notice that its client has gone would keep the task's id locked against the next try. Not
+   * {@code set_config}, which a hardened database denies to applications.
+   */
+  private static final String LIMIT_IDLE = "set local idle_in_transaction_session_timeout = '%s'";
   private static final String IDLE_LIMIT = "5s";
   /** For a submit, because it counts the time in which a large batch is sent. */
   private static final String LONG_IDLE_LIMIT = "1min";

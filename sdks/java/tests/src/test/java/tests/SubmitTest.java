@@ -44,6 +44,16 @@ class SubmitTest extends DatabaseTest {
   }
 
   @Test
+  void aFailedCallNeedsNoRightToSetConfig() {
+    // A revoke would reach the other tests, so a function that fails hides the real one.
+    db.execute("create schema %1$s; create function %1$s.set_config(text, text, bool) returns int return 1 / 0".formatted(queue));
+    var hardened = direct(queue);
+    hardened.setCurrentSchema(queue + ",pg_catalog");
+    Rdq.create(hardened, CODEC).submit(charge.with(new Charge(1)).error(new IllegalStateException("down")));
+    assertEquals(1, tasks().size());
+  }
+
+  @Test
   void aPoolWithoutAutocommitLosesNoTask() {
     try (var manual = pool("manual")) {
       manual.setAutoCommit(false);
