@@ -45,14 +45,18 @@ func (t TaskInfo) LoadCheckpoint(ctx context.Context, value any) (found bool, er
 //
 // It ignores the end of ctx, so that a step that ends in a shutdown is not repeated. It returns
 // [ErrClaimLost] if the handler must stop, and [ErrPayloadTooLarge] or [ErrInvalidArgument] for a value
-// that cannot be stored. The last checkpoint then stays. A handler of [HandleTx] has no checkpoint.
+// that cannot be stored. Those two are [Permanent], since each retry would repeat the work and fail again.
+// The last checkpoint then stays. A handler of [HandleTx] has no checkpoint.
+//
+// A save or load waits a minute for a database that is away. Return its error then, and the task is
+// released, which costs no attempt.
 func (t TaskInfo) SaveCheckpoint(ctx context.Context, value any) error {
 	if t.checkpoint == nil {
 		return errNoCheckpoints
 	}
 	text, err := encodeCheckpoint(value)
 	if err != nil {
-		return err
+		return Permanent(err)
 	}
 	return t.checkpoint.save(context.WithoutCancel(ctx), text)
 }
@@ -96,6 +100,9 @@ type checkpointStore interface {
 	save(context.Context, *string) error
 }
 
+// unstorableStates are those of bad data, such as a character that the encoding lacks, and of a limit.
+var unstorableStates = regexp.MustCompile(`^(22|54)`)
+
 // claimedCheckpoint is in the database, fenced by the token of its claim.
 type claimedCheckpoint struct{ *claim }
 
@@ -117,6 +124,11 @@ func (c claimedCheckpoint) call(ctx context.Context, row func(scanner) error, st
 	case errors.Is(err, ErrWrongState):
 		c.lose()
 		return ErrClaimLost
+	case errors.Is(err, ErrInvalidArgument), errors.Is(err, ErrPayloadTooLarge):
+		return Permanent(err)
+	case unstorableStates.MatchString(sqlState(err)):
+		// Without the error, which may quote the value.
+		return Permanent(invalid("the database cannot store the checkpoint (%s)", sqlState(err)))
 	case lacksFunction(err):
 		return needsUpgrade(err)
 	}

@@ -58,6 +58,9 @@ type report struct {
 	verdict               // once it is answered
 }
 
+// shortageDelay is the wait of a task for which the worker had no connection.
+const shortageDelay = 10 * time.Second
+
 var stopped = report{release: "the worker has stopped the handler"}
 
 func failed(failure described) report {
@@ -151,7 +154,7 @@ func (c *claim) judge(ctx context.Context, err error, timeout time.Duration) eve
 		err = context.Cause(ctx)
 	}
 	deadline, limited := ctx.Deadline()
-	snoozed := snoozeIn(err)
+	snoozed, away := snoozeIn(err), unavailableIn(err)
 	switch unstarted := c.unstarted.Load(); {
 	case err == nil && c.completed.Load():
 		// If that transaction was rolled back, a success would lose the work. The lease expires then.
@@ -160,7 +163,7 @@ func (c *claim) judge(ctx context.Context, err error, timeout time.Duration) eve
 	case unstarted != nil && c.ctx.Err() != nil:
 		e.end = &stopped
 	case unstarted != nil:
-		e.end = &report{release: "the worker had no connection for the handler", refusal: *unstarted, delay: 10 * time.Second}
+		e.end = &report{release: "the worker had no connection for the handler", refusal: *unstarted, delay: shortageDelay}
 	case context.Cause(ctx) == ErrTimedOut, ctx.Err() == nil && limited && !time.Now().Before(deadline):
 		// A socket that has the context's deadline may notice it first.
 		e.timeout, e.end = timedOut(timeout, Describe(err).Stack), &stopped
@@ -169,6 +172,8 @@ func (c *claim) judge(ctx context.Context, err error, timeout time.Duration) eve
 	case ctx.Err() != nil:
 		// After a cancellation, libraries return all kinds of errors, and none is the task's fault.
 		e.end = &stopped
+	case away != nil:
+		e.end = &report{release: "the database was unavailable for the checkpoint", refusal: away.last, delay: shortageDelay}
 	default:
 		r := failed(describe(err))
 		e.end = &r

@@ -113,11 +113,18 @@ func (c *Client[Tx]) SubmitManyTx(ctx context.Context, tx Tx, tasks []Submission
 // Envelope returns a task with its history. This needs the capability viewer, and the payload
 // needs inspector.
 func (c *Client[Tx]) Envelope(ctx context.Context, id string) (*Envelope, error) {
-	var data []byte
-	if err := c.alone(ctx, into(&data), "select rdq.envelope($1::text::uuid)::text", id); err != nil {
+	data, err := c.EnvelopeJSON(ctx, id)
+	if err != nil {
 		return nil, err
 	}
 	return ParseEnvelope(data)
+}
+
+// EnvelopeJSON returns the whole envelope, as an import takes it. It has the keys that [Envelope] lacks,
+// such as checkpoint and result.
+func (c *Client[Tx]) EnvelopeJSON(ctx context.Context, id string) (data []byte, err error) {
+	err = c.alone(ctx, into(&data), "select rdq.envelope($1::text::uuid)::text", id)
+	return data, err
 }
 
 func (c *Client[Tx]) submit(ctx context.Context, db query, payload Payload, opts *SubmitOpts) (Submitted, error) {

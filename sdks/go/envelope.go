@@ -20,6 +20,7 @@ const (
 
 // Envelope is a task with its history, as [Client.Envelope] returns it and "dlq export" writes it.
 // The manual's page on the envelope explains each part. What is null there is zero here.
+// It is for reading, and lacks some keys: to keep or import a task, use [Client.EnvelopeJSON].
 type Envelope struct {
 	Version        int               `json:"envelope_version"`
 	ID             string            `json:"id"`

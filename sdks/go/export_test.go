@@ -9,3 +9,6 @@ func init() { reportGrace = time.Minute }
 func (c *Client[Tx]) SpendPatience() {
 	c.pool.state().patience.refused(time.Now().Add(-storeLimit), time.Now())
 }
+
+// SpendPatience makes the next saves of the task's worker run out of time.
+func (t TaskInfo) SpendPatience() { t.claim.sessions.patience = 0 }

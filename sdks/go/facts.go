@@ -81,3 +81,28 @@ func isText(err error) bool {
 	all := tree(err)
 	return rootType(all) == plainType && !slices.ContainsFunc(all, is[*marked])
 }
+
+// onlyOf returns the errors of a type within err, or nil unless each way to a root cause leads to one.
+// It does not look behind an error that is opaque.
+func onlyOf[T error](err error, isOpaque func(error) bool) []T {
+	// The Unwrap of a nil pointer may panic, and such an error is a failure.
+	defer func() { _ = recover() }()
+	var found []T
+	var leadsElsewhere func(err error, depth int) bool
+	leadsElsewhere = func(err error, depth int) bool {
+		if wanted, ok := err.(T); ok {
+			found = append(found, wanted)
+			return false
+		}
+		inner := wrapped(err)
+		if len(inner) > 1 && nameOf(err) == "fmt.wrapErrors" {
+			inner = slices.DeleteFunc(inner, isText) // labels, as beside a mark
+		}
+		return len(inner) == 0 || isOpaque(err) || depth >= mostLinks ||
+			slices.ContainsFunc(inner, func(next error) bool { return leadsElsewhere(next, depth+1) })
+	}
+	if err == nil || leadsElsewhere(err, 0) {
+		return nil
+	}
+	return found
+}

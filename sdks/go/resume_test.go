@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"math"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -98,12 +99,14 @@ func TestAWrappedSnoozeIsOneButHidesNoFailure(t *testing.T) {
 	second := rdq.Snooze(time.Second, "")
 	for _, err := range []error{
 		fmt.Errorf("poll: %w", second), fmt.Errorf("%w: %w", errDeclined, second), errors.Join(rdq.Snooze(0, ""), second),
+		fmt.Errorf("%w: %w", second, errDeclined),
 	} {
 		delay, _ := rdq.Snoozed(err)
 		equal(t, delay, time.Second)
 	}
 	for _, err := range []error{
 		nil, (*fs.PathError)(nil), rdq.Permanent(second), errors.Join(second, errDeclined), rdq.Snooze(math.MaxInt64, ""),
+		rdq.Transient(second), rdq.Ambiguous(second), fmt.Errorf("%w: %w", fs.ErrNotExist, second),
 	} {
 		_, ok := rdq.Snoozed(err)
 		equal(t, ok, false)
@@ -144,4 +147,73 @@ func TestWithoutTheGrantsASaveAndASnoozeFailAndSayWhatToDo(t *testing.T) {
 	id := b.submit(Charge{}, &rdq.SubmitOpts{MaxAttempts: 1})
 	b.drain(rdq.WorkerConfig{})
 	contains(t, b.envelope(id).Dead.Message, "rdq-runner migrate")
+}
+
+func TestARefusedCheckpointIsPermanent(t *testing.T) {
+	b := newBed(t)
+	// The database refuses the last two.
+	values := []any{math.NaN(), make([]int, 40_000), make([]int, 30_000), json.Number("1e999999")}
+	rdq.Handle(b.handlers, func(ctx context.Context, task charging) error {
+		return task.SaveCheckpoint(ctx, values[task.Payload.Order])
+	})
+	var ids []string
+	for i := range values {
+		ids = append(ids, b.submit(Charge{i}, &rdq.SubmitOpts{MaxAttempts: 2}))
+	}
+	b.drain(rdq.WorkerConfig{})
+	for _, id := range ids {
+		equal(t, b.envelope(id).Dead.Reason, "PERMANENT")
+	}
+}
+
+func TestASaveWaitsForTheDatabaseAndThenReleasesItsTask(t *testing.T) {
+	var refusals atomic.Int32
+	b := newBed(t, func(config *pgxpool.Config) {
+		config.BeforeConnect = func(_ context.Context, login *pgx.ConnConfig) error {
+			if refusals.Add(-1) >= 0 {
+				login.Database = "missing"
+			}
+			return nil
+		}
+	})
+	rdq.Handle(b.handlers, func(ctx context.Context, task charging) error {
+		if task.AttemptNo > 1 {
+			return nil
+		}
+		refusals.Store(4)
+		equal(t, task.SaveCheckpoint(ctx, 1), nil)
+		task.SpendPatience()
+		return rdq.Transient(fmt.Errorf("save: %w", task.SaveCheckpoint(ctx, 2)))
+	})
+	id := b.submit(Charge{}, nil)
+	b.drain(rdq.WorkerConfig{})
+	equal(t, b.envelope(id).Attempts[0].Outcome, "RELEASED")
+}
+
+func TestACallThatSnoozesPastItsDeadlineIsStoredUntilThen(t *testing.T) {
+	b := newBed(t)
+	snooze, opts := rdq.Snooze(2*time.Hour, ""), &rdq.SubmitOpts{GiveUpAt: time.Now().Add(time.Hour)}
+	guarded := must(b.setupClient.Guard(b.ctx, Charge{}, opts, func(context.Context) error { return snooze }))
+	opts.Err = snooze
+	single, task := b.submit(Charge{}, opts), rdq.Submission{Payload: Charge{}, Opts: opts}
+	for _, id := range []string{guarded.ID, single, must(b.setupClient.SubmitMany(b.ctx, []rdq.Submission{task, task}))[1].ID} {
+		stored := b.envelope(id)
+		equal(t, stored.NextAttemptAt, stored.GiveUpAt)
+	}
+}
+
+func TestAnImportTakesTheJSONOfAnEnvelopeButNotWhatIsLeftOfItInTheStruct(t *testing.T) {
+	b := newBed(t)
+	id := b.submit(Charge{}, &rdq.SubmitOpts{Err: rdq.Permanent(errDeclined)})
+	b.exec("select rdq.set_checkpoint($1::uuid, '9007199254740993')", id)
+	whole, partial := must(b.setupClient.EnvelopeJSON(b.ctx, id)), must(json.Marshal(b.envelope(id)))
+	copyID := rdqtest.NewTask(0).ID
+	importCopy := func(envelope []byte) error {
+		_, err := b.setupPool.Exec(b.ctx, "select rdq.import_tasks(jsonb_build_array(replace($1, $2, $3)::jsonb))",
+			string(envelope), id, copyID)
+		return err
+	}
+	contains(t, fmt.Sprint(importCopy(partial)), rdq.ErrInvalidArgument.Code)
+	b.ok(importCopy(whole))
+	contains(t, string(must(b.setupClient.EnvelopeJSON(b.ctx, copyID))), `"checkpoint": 9007199254740993`)
 }

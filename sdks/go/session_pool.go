@@ -2,16 +2,44 @@ package rdq
 
 import (
 	"context"
+	"regexp"
 	"sync"
+	"time"
 )
 
-// With several connections, saves share the wait for the disk, and one locked task holds up no other.
-const mostSessions = 4
+const (
+	// With several connections, saves share the wait for the disk, and one locked task holds up no other.
+	mostSessions = 4
+	// That outlasts a restart, and is time to give up on a silent connection and use a new one.
+	checkpointPatience     = time.Minute
+	checkpointPause        = 100 * time.Millisecond
+	longestCheckpointPause = time.Second
+)
+
+// passingStates are the refusals that may be gone at the next try: a statement that was prepared before an
+// upgrade, a read-only server, a rollback, a shortage, a lock, a cancel and a fault of the system.
+var passingStates = regexp.MustCompile(`^(0A|25|26|40|53|55|57|58)`)
+
+// unavailable is a wait for the database that was in vain, which is not the task's fault.
+type unavailable struct{ last error }
+
+func (u *unavailable) Error() string {
+	return "rdq: the database was unavailable for the checkpoint: " + u.last.Error()
+}
+
+// unavailableIn also looks behind marks, because many handlers give one to every error.
+func unavailableIn(err error) *unavailable {
+	if all := onlyOf[*unavailable](err, func(error) bool { return false }); all != nil {
+		return all[0]
+	}
+	return nil
+}
 
 // A sessionPool has the connections on which handlers load and save checkpoints. It opens one only when
 // all that it has are busy. Claims and heartbeats have others, so no save delays them.
 type sessionPool struct {
 	newSession func(job string) *session
+	patience   time.Duration
 	slots      chan struct{} // a semaphore
 
 	mu     sync.Mutex
@@ -19,25 +47,44 @@ type sessionPool struct {
 	closed bool
 }
 
-// query runs a statement that is safe to repeat.
+// query runs a statement that is safe to repeat. It waits through an outage, because a handler that failed
+// instead would spend an attempt, and repeat the step that it has just done.
 func (p *sessionPool) query(ctx context.Context, row func(scanner) error, statement string, args ...any) error {
-	// That is time to give up on a silent connection, and to use a new one.
-	ctx, cancel := context.WithTimeout(ctx, 2*patience)
+	waiting, cancel := context.WithTimeout(ctx, p.patience)
 	defer cancel()
+	// The first repeat comes at once, because the connection may have broken while it was idle.
+	for pause := time.Duration(0); ; pause = min(pause+checkpointPause, longestCheckpointPause) {
+		mayPass, err := p.try(waiting, row, statement, args)
+		if !mayPass {
+			return err
+		}
+		signal(nil).await(waiting, pause)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if waiting.Err() != nil || p.isClosed() {
+			return &unavailable{err}
+		}
+	}
+}
+
+func (p *sessionPool) try(ctx context.Context, row func(scanner) error, statement string, args []any) (mayPass bool, err error) {
 	select {
 	case p.slots <- struct{}{}:
 		defer func() { <-p.slots }()
 	case <-ctx.Done():
-		return ctx.Err()
+		return true, ctx.Err()
 	}
 	s := p.take()
 	defer p.put(s)
-	err := s.query(ctx, row, statement, args...)
-	if err != nil && s.conn == nil && ctx.Err() == nil {
-		// The connection may have broken while it was idle.
-		err = s.query(ctx, row, statement, args...)
-	}
-	return err
+	err = s.query(ctx, row, statement, args...)
+	return err != nil && (s.conn == nil || passingStates.MatchString(sqlState(err))), err
+}
+
+func (p *sessionPool) isClosed() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.closed
 }
 
 func (p *sessionPool) take() *session {

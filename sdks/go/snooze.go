@@ -1,6 +1,7 @@
 package rdq
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -26,8 +27,8 @@ func Snooze(delay time.Duration, reason string) error {
 
 // Snoozed tells tests and middleware whether a worker takes an error for a [Snooze], and for how long.
 //
-// A snooze may be wrapped, but not in [Permanent]. Joined errors are one only if all of them are, so
-// that no failure is hidden, and then the longest counts.
+// A snooze may be wrapped as [Permanent] may, and the outermost of such marks counts. Joined errors are
+// one only if all of them are, so that no failure is hidden, and then the longest counts.
 func Snoozed(err error) (delay time.Duration, ok bool) {
 	if s := snoozeIn(err); s != nil {
 		return s.delay, true
@@ -44,29 +45,9 @@ func (s *snooze) Error() string { return fmt.Sprintf("rdq: snoozed for %v", s.de
 
 // snoozeIn returns the snooze that an error stands for, or nil.
 func snoozeIn(err error) *snooze {
-	// The Unwrap of a nil pointer may panic, and such an error is a failure.
-	defer func() { _ = recover() }()
-	var longest *snooze
-	var onlySnoozes func(err error, depth int) bool
-	onlySnoozes = func(err error, depth int) bool {
-		if s, ok := err.(*snooze); ok {
-			if longest == nil || s.delay > longest.delay {
-				longest = s
-			}
-			return true
-		}
-		if m, ok := err.(*marked); ok && m.says.Class == ClassPermanent || depth >= mostLinks {
-			return false
-		}
-		inner := wrapped(err)
-		if nameOf(err) == "fmt.wrapErrors" && len(inner) > 1 && nameOf(inner[0]) == "errors.errorString" {
-			// In fmt.Errorf("%w: %w", ErrNotReady, err), the first is only a label.
-			inner = inner[1:]
-		}
-		return len(inner) > 0 && !slices.ContainsFunc(inner, func(err error) bool { return !onlySnoozes(err, depth+1) })
-	}
-	if err == nil || !onlySnoozes(err, 0) {
+	all := onlyOf[*snooze](err, is[*marked])
+	if all == nil {
 		return nil
 	}
-	return longest
+	return slices.MaxFunc(all, func(a, b *snooze) int { return cmp.Compare(a.delay, b.delay) })
 }

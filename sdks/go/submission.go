@@ -208,6 +208,7 @@ func (o SubmitOpts) encode(sent repeats, index int) (*string, error) {
 	}{SubmitOpts: o, Seconds: o.Delay.Seconds()}
 	if delay, ok := Snoozed(o.Err); ok {
 		wire.Seconds = max(o.Delay, delay).Seconds()
+		wire.Error = json.RawMessage(`{"class":"` + classSnoozed + `"}`)
 	} else if o.Err != nil {
 		wire.Error = json.RawMessage(sent.once(describe(o.Err).encode(), index))
 	}

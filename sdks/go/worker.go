@@ -143,7 +143,7 @@ func (w *Worker) run(ctx context.Context, untilIdle bool) error {
 		handlers: w.handlers, observer: observer{Worker: w},
 		claiming: claiming, handling: handling, untilIdle: untilIdle, stop: stop,
 		leases:   leases{held: map[*claim]struct{}{}, short: make(signal, 1)},
-		sessions: sessionPool{newSession: newSession, slots: make(chan struct{}, mostSessions)},
+		sessions: sessionPool{newSession: newSession, patience: checkpointPatience, slots: make(chan struct{}, mostSessions)},
 		events:   make(chan event, w.config.Concurrency), done: reporting.Done(),
 		due: make(signal, 1), overdue: make(signal, 1), request: rand.Text(),
 	}

@@ -166,7 +166,8 @@ export class Rdq {
       return this.#encode(type, task.payload, task);
     });
     const errors = once(all.map(({ options }) => options.error));
-    for (const [index, { options }] of all.entries()) options.error = errors[index];
+    // A snooze is no failure, so no later task can name it by its position.
+    for (const [index, { options }] of all.entries()) if (options.error !== SNOOZED) options.error = errors[index];
     return all.length
       ? this.#storeAll(all, (db) => call(db, SUBMIT_MANY, type.handler, JSON.stringify(all), type.queue))
       : [];
@@ -244,6 +245,12 @@ export class Rdq {
     return parseEnvelope(json);
   }
 
+  /** Returns the whole envelope, as an import takes it, with the keys that `Envelope` lacks, such as the checkpoint. */
+  async envelopeJson(id: string): Promise<string> {
+    const [json = ""] = await call<string>(this.#db, "select to_json(rdq.envelope($1::text::uuid)::text)::text", id);
+    return json;
+  }
+
   /** Commits a failed call, once, however often its commit goes unanswered. */
   async #storeAlone(type: { queue: string; handler: string }, task: Encoded, callError: unknown): Promise<Submitted> {
     task.options.task_id ??= newId();
@@ -260,8 +267,7 @@ export class Rdq {
 
   /** Submits tasks, each once. Only failed calls wait, and only on a pool: an adapter may be in a transaction. */
   async #storeAll(tasks: Encoded[], send: (db: Queryable) => Promise<Submitted[]>): Promise<Submitted[]> {
-    if (!isPool(this.#db) || !tasks.some(({ options, hasSnoozed }) => options.error ?? hasSnoozed))
-      return send(this.#db);
+    if (!isPool(this.#db) || !tasks.some(({ options }) => options.error)) return send(this.#db);
     for (const { options } of tasks) options.task_id ??= newId();
     let answers: Submitted[] = [];
     const submit = async (db: Queryable) =>
@@ -301,7 +307,6 @@ export class Rdq {
     const snooze = snoozeIn(options.error);
     const delayMs = snooze ? Math.max(snooze.delayMs, options.delayMs ?? 0) : options.delayMs;
     return {
-      hasSnoozed: snooze && true,
       payload: Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("base64"),
       contentType: options.contentType ?? type.contentType,
       options: {
@@ -314,7 +319,7 @@ export class Rdq {
         max_attempts: options.maxAttempts,
         handler_version: options.handlerVersion,
         headers: Object.keys(headers).length ? headers : undefined,
-        error: options.error === undefined || snooze ? undefined : describeFailure(options.error),
+        error: options.error === undefined ? undefined : snooze ? SNOOZED : describeFailure(options.error),
       },
     };
   }
@@ -329,6 +334,5 @@ function after(next: Submitted, earlier: Submitted | undefined): Submitted {
 interface Encoded {
   payload: string;
   contentType: string;
-  hasSnoozed: true | undefined;
   options: { error: unknown; delay: number | undefined; [name: string]: unknown };
 }

@@ -1,6 +1,9 @@
 import type { ErrorClass } from "./errors.js";
 
-/** A task with its history. The page "Envelope" of the manual explains each part. */
+/**
+ * A task with its history. The page "Envelope" of the manual explains each part. It is for reading, and lacks some
+ * keys: to keep or import a task, use `envelopeJson`.
+ */
 export interface Envelope {
   id: string;
   queue: string;

@@ -35,7 +35,7 @@ export interface ErrorLike {
 
 /** The database cuts texts to their limits. This only bounds what is sent to it. */
 const MOST_CHARACTERS = 131_072;
-export const MOST_CAUSES = 100;
+const MOST_CAUSES = 100;
 const MOST_SIBLINGS = 10;
 const MOST_LINKS = 10_000;
 const LONGEST_WAIT_SECONDS = 1e9;
@@ -102,11 +102,42 @@ export function causes(thrown: unknown): ErrorLike[] {
   return chain;
 }
 
-export function isErrorLike(value: unknown): value is ErrorLike {
+/**
+ * Returns the errors of a class within an error, or none unless each way to a root cause leads to one. It does not look
+ * behind an error that is opaque.
+ */
+export function onlyOf<T>(
+  thrown: unknown,
+  kind: new (...args: never[]) => T,
+  isOpaque?: (error: unknown) => boolean,
+): T[] {
+  const found: T[] = [];
+  const leadsToOne = (error: unknown, depth: number): boolean => {
+    if (error instanceof kind) {
+      found.push(error);
+      return true;
+    }
+    if (!isErrorLike(error) || isOpaque?.(error) || depth >= MOST_CAUSES) return false;
+    return (members(error).length ? members(error) : [error.cause]).every((inner) => leadsToOne(inner, depth + 1));
+  };
+  try {
+    return leadsToOne(thrown, 0) ? found : [];
+  } catch {
+    // One of its getters has thrown.
+    return [];
+  }
+}
+
+/** Tells whether an error states the class of its failure. */
+export function isMark(error: unknown): error is TaskError | HttpError {
+  return error instanceof TaskError || error instanceof HttpError;
+}
+
+function isErrorLike(value: unknown): value is ErrorLike {
   return typeof value === "object" && value !== null && "message" in value && typeof value.message === "string";
 }
 
-export function members(error: ErrorLike): unknown[] {
+function members(error: ErrorLike): unknown[] {
   // Validators have `errors` too, which are no causes.
   return (error instanceof AggregateError || error.name === "AggregateError") && Array.isArray(error.errors)
     ? error.errors
@@ -123,7 +154,7 @@ function factsOf(thrown: unknown): { chains: Link[][]; marks: (TaskError | HttpE
   const walk = (error: unknown, above: Link[]): void => {
     if (!isErrorLike(error) || left-- <= 0 || above.length >= MOST_CAUSES) {
       add(...above);
-    } else if (error instanceof TaskError || error instanceof HttpError) {
+    } else if (isMark(error)) {
       add(error instanceof TaskError ? { class: error.errorClass } : answerOf(error, marks));
       marks.push(error);
     } else {

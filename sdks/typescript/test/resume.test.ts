@@ -8,6 +8,7 @@ import {
   saveCheckpoint,
   SnoozeError,
   snoozeIn,
+  TransientError,
 } from "rdq";
 import { testContext } from "rdq/testing";
 import {
@@ -35,8 +36,7 @@ test("a checkpoint outlives a failure, a snooze and a broken connection", async 
   const type = await newType({ backoff_base: 0 });
   const { id } = await rdq.submit(type, 1);
   const seen: unknown[] = [];
-  const note = (error: unknown) =>
-    seen.push(error instanceof CancelledError ? "lost" : (error as { code: string }).code);
+  const note = (error: unknown) => seen.push(error instanceof CancelledError ? "lost" : (error as Error).name);
   const worker = newWorker({ connection: { application_name: id }, graceMs: HOUR_MS });
   worker.handle(type, async ({ attemptNo }, context) => {
     seen.push(await loadCheckpoint(context));
@@ -55,8 +55,9 @@ test("a checkpoint outlives a failure, a snooze and a broken connection", async 
   const stop = start(t, worker);
   await until(() => hasStatus(id, "DEAD"));
   await stop();
-  assert.deepEqual(seen, [undefined, [[true]], 1, 2, "RD006", "lost", "lost"]);
+  assert.deepEqual(seen, [undefined, [[true]], 1, 2, "PermanentError", "lost", "lost"]);
   assert.deepEqual(await rows(SAVED, id), [[3]]);
+  assert.match(await rdq.envelopeJson(id), /"checkpoint": 3\b/);
 });
 
 test("handlers that outlast a shutdown still save and snooze", async (t) => {
@@ -126,14 +127,20 @@ test("a snooze hides no failure, and has a delay that can be stored", () => {
   assert.equal(snoozeIn(new AggregateError([new SnoozeError(5), short]))?.delayMs, 5);
   assert.equal(snoozeIn(new AggregateError([short, new Error("down")])), undefined);
   assert.equal(snoozeIn(new PermanentError("no", { cause: short })), undefined);
+  assert.equal(snoozeIn(new TransientError("no", { cause: short })), undefined);
   for (const delayMs of [NaN, 366 * 24 * HOUR_MS]) assert.throws(() => new SnoozeError(delayMs), RangeError);
 });
 
 test("what cannot be stored is refused without being quoted", async () => {
   const [context, kept] = [testContext(), ["\\u0000 💳", 2n ** 63n + 1n]];
   await saveCheckpoint(context, kept);
-  for (const value of [undefined, NaN, new Set(), "secret\\\0", "secret\ud800", "secret".repeat(11_000)]) {
-    await assert.rejects(saveCheckpoint(context, value), { message: /^the checkpoint (?!.*secret)/ });
+  const cycle: Record<string, unknown> = {};
+  cycle.secret = cycle;
+  for (const value of [undefined, cycle, NaN, new Set(), "secret\\\0", "secret\ud800", "secret".repeat(11_000)]) {
+    await assert.rejects(saveCheckpoint(context, value), {
+      name: "PermanentError",
+      message: /^the checkpoint (?!.*secret)/,
+    });
   }
   assert.deepEqual(await loadCheckpoint({ ...context }), kept);
   await saveCheckpoint(context, null);
@@ -155,4 +162,44 @@ test("without the grants, a save and a snooze fail and say what to do", async (t
     )
     .runUntilIdle();
   for (const { id } of tasks) assert.match(String((await rdq.envelope(id)).dead?.message), /rdq-runner migrate/);
+});
+
+test("a call that snoozes past its deadline is stored until then", async () => {
+  const type = await newType();
+  const [error, giveUpAt] = [new SnoozeError(2 * HOUR_MS), new Date(Date.now() + HOUR_MS)];
+  for (const task of [
+    await rdq.guard(type, 1, () => Promise.reject(error), { giveUpAt }),
+    await rdq.submit(type, 2, { error, giveUpAt }),
+    ...(await rdq.submitMany(
+      type,
+      [3, 4].map((payload) => ({ payload, error, giveUpAt })),
+    )),
+  ]) {
+    assert.deepEqual((await rdq.envelope(task?.id ?? "")).nextAttemptAt, giveUpAt);
+  }
+});
+
+test("a save waits for the database, and then releases its task", async (t) => {
+  const type = await newType();
+  const { id } = await rdq.submit(type, 1);
+  const realNow = performance.now.bind(performance);
+  let [refusals, skippedMs] = [0, 0];
+  t.mock.method(performance, "now", () => realNow() + skippedMs);
+  const connection = {
+    get database() {
+      if (refusals === Infinity) skippedMs += 60_000;
+      return refusals-- > 0 ? "missing" : process.env.PGDATABASE;
+    },
+  };
+  await newWorker({ connection })
+    .handle(type, async ({ attemptNo }, context) => {
+      if (attemptNo > 1) return;
+      refusals = Infinity;
+      const cause = await saveCheckpoint(context, 1).catch((error: unknown) => error);
+      refusals = 4;
+      await saveCheckpoint(context, 2);
+      throw new TransientError("wrapped", { cause });
+    })
+    .runUntilIdle();
+  assert.deepEqual([(await outcomes(id))[0], await rows(SAVED, id)], ["RELEASED", [[2]]]);
 });

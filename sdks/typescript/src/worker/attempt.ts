@@ -2,13 +2,13 @@ import { setImmediate } from "node:timers/promises";
 import { CHECKPOINT, type CheckpointStore } from "../checkpoint.js";
 import { call, codeOf, ignore, isPool, type Queryable } from "../database.js";
 import { CancelledError, PermanentError } from "../errors.js";
-import { causes, describeFailure, type Failure, storable } from "../failure.js";
+import { causes, describeFailure, type Failure, onlyOf, storable } from "../failure.js";
 import { whileRunning } from "../running.js";
 import { snoozeIn } from "../snooze.js";
 import type { Task, TaskContext } from "../task.js";
 import { now } from "./alarm.js";
-import type { SessionPool } from "./session-pool.js";
-import { needsUpgrade, type Row } from "./session.js";
+import { type SessionPool, UnavailableError } from "./session-pool.js";
+import { needsUpgrade, type Row, summary } from "./session.js";
 import type { Settings } from "./settings.js";
 
 /** A handler with its decoding, and perhaps its middleware. */
@@ -28,6 +28,11 @@ const CANCELLED: Outcome = { kind: "released", reason: "the worker has stopped t
 const NOT_HELD = "this attempt no longer holds the task";
 /** Even a long lease is renewed so often, because that is how a handler learns of an operator's cancel. */
 const LONGEST_RENEWAL_MS = 5000;
+/** The wait of a task for which the worker had no connection. */
+const SHORTAGE_DELAY_MS = 10_000;
+const TOO_DEEP_OR_LARGE = /^RD00[26]$/;
+/** The SQLSTATEs of bad data, such as a character that the encoding lacks, and of a limit. */
+const UNSTORABLE = /^(22|54)/;
 
 /** An AbortSignal that is made only for a handler that asks for it, since it costs more than a short task. */
 class Cancellation {
@@ -226,8 +231,11 @@ export class Attempt {
     const unstarted = chain.find((link) => link instanceof NoConnectionError);
     if (unstarted) {
       const reason = "the worker had no connection for the handler";
-      return { kind: "released", reason, delayMs: 10_000, refusal: unstarted.cause };
+      return { kind: "released", reason, delayMs: SHORTAGE_DELAY_MS, refusal: unstarted.cause };
     }
+    const [away] = onlyOf(error, UnavailableError);
+    if (away)
+      return { kind: "released", reason: UnavailableError.REASON, delayMs: SHORTAGE_DELAY_MS, refusal: away.cause };
     return failed(error);
   }
 }
@@ -267,7 +275,12 @@ class ClaimedCheckpoint implements CheckpointStore {
     const answer = this.#lastCall.then(() => sessions.query(sql, [attempt.task.id, attempt.token, ...values]));
     this.#lastCall = answer.catch(ignore);
     return answer.catch((error: unknown) => {
-      if (codeOf(error) !== "RD004") throw needsUpgrade(error) ?? error;
+      if (error instanceof UnavailableError) throw error;
+      const code = codeOf(error);
+      // Without the cause, which may quote the value.
+      if (TOO_DEEP_OR_LARGE.test(code)) throw new PermanentError(summary(error));
+      if (UNSTORABLE.test(code)) throw new PermanentError(`the database cannot store the checkpoint (${code})`);
+      if (code !== "RD004") throw needsUpgrade(error) ?? error;
       attempt.lose();
       throw attempt.interrupt(NOT_HELD);
     });

@@ -1,11 +1,29 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import { codeOf } from "../database.js";
 import { now } from "./alarm.js";
 import { type Row, Session } from "./session.js";
 import type { Settings } from "./settings.js";
 
 /** With several connections, saves share the wait for the disk, and one locked task holds up no other. */
 const MOST_SESSIONS = 4;
-/** Without a limit, each call in the line would wait out a silent network in its turn. */
+/** That outlasts a restart, and is time to give up on a silent connection and use a new one. */
 const LONGEST_WAIT_MS = 60_000;
+const PAUSE_MS = 100;
+const LONGEST_PAUSE_MS = 1000;
+/**
+ * The refusals that may be gone at the next try: a statement that was prepared before an upgrade, a read-only server, a
+ * rollback, a shortage, a lock, a cancel and a fault of the system.
+ */
+const PASSING_STATES = /^(0A|25|26|40|53|55|57|58)/;
+
+/** The database is away, which is not the task's fault. */
+export class UnavailableError extends Error {
+  static readonly REASON = "the database was unavailable for the checkpoint";
+
+  constructor(cause?: unknown) {
+    super(UnavailableError.REASON, { cause });
+  }
+}
 
 /**
  * The connections on which handlers load and save checkpoints. It opens one only when all that it has are busy. Claims
@@ -22,18 +40,32 @@ export class SessionPool {
     this.#settings = settings;
   }
 
-  /** Runs a statement that is safe to repeat. */
+  /**
+   * Runs a statement that is safe to repeat. It waits through an outage, because a handler that failed instead would
+   * spend an attempt, and repeat the step that it has just done.
+   */
   async query(text: string, values: unknown[]): Promise<Row[]> {
     const giveUpAt = now() + LONGEST_WAIT_MS;
+    // The first repeat comes at once, because the connection may have broken while it was idle.
+    for (let pause = 0; ; pause = Math.min(pause + PAUSE_MS, LONGEST_PAUSE_MS)) {
+      try {
+        return await this.#try(text, values, giveUpAt);
+      } catch (error) {
+        if (!(error instanceof UnavailableError) || this.#closed || now() + pause >= giveUpAt) throw error;
+      }
+      await sleep(pause);
+    }
+  }
+
+  async #try(text: string, values: unknown[], giveUpAt: number): Promise<Row[]> {
     if (this.#busy < MOST_SESSIONS) this.#busy++;
     else await new Promise<void>((resolve) => this.#waiting.push(resolve));
     const session = this.#idle.pop() ?? new Session(this.#settings);
     try {
-      if (now() > giveUpAt) throw new Error(`no connection for the checkpoint was free within ${LONGEST_WAIT_MS} ms`);
+      // Otherwise each call in the line would wait out a silent network in its turn.
+      if (now() > giveUpAt) throw new UnavailableError();
       return await session.query(text, values).catch((error: unknown) => {
-        if (session.isConnected()) throw error;
-        // The connection may have broken while it was idle.
-        return session.query(text, values);
+        throw !session.isConnected() || PASSING_STATES.test(codeOf(error)) ? new UnavailableError(error) : error;
       });
     } finally {
       if (this.#closed) await session.close();

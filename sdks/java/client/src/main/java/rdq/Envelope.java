@@ -11,7 +11,8 @@ import java.util.stream.Collectors;
 
 /**
  * A task with its history, as {@link Rdq#envelope} returns it and {@code dlq export} writes it. The page "Envelope" of
- * the manual explains each part. Keys that this version does not know are ignored.
+ * the manual explains each part. Keys that this version does not know are ignored. It is for reading, and lacks some keys:
+ * to keep or import a task, use {@link Rdq#envelopeJson}.
  *
  * @param payload empty if your role may not see it, or the envelope is brief
  * @param redacted whether part of the payload is hidden from your role

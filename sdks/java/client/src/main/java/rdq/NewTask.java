@@ -105,10 +105,13 @@ public final class NewTask {
       all.put("headers", allHeaders);
     }
     if (all.get("error") instanceof Duration snooze) {
-      all.remove("error");
+      // It is no failure, so no later task can name it by its position.
+      batch.next(null);
+      all.put("error", Map.of("class", SnoozeException.CLASS));
       all.put("delay", Math.max((double) all.getOrDefault("delay", 0.0), Sql.seconds(snooze)));
+    } else {
+      all.compute("error", (key, failure) -> batch.next(failure));
     }
-    all.compute("error", (key, failure) -> batch.next(failure));
     boolean raw = type.payloadType() == byte[].class;
     String contentType = Objects.toString(all.remove("content_type"), raw ? null : "application/json");
     return new Encoded(type, payload.bytes(codec), contentType, all.isEmpty() ? null : Json.write(all),

@@ -45,8 +45,6 @@ import rdq.internal.Sql;
  */
 public final class Rdq {
   private static final Logger LOG = LoggerFactory.getLogger(Rdq.class);
-  /** An error of this class tells {@code rdq.hand_over} to store no failure. */
-  private static final String SNOOZED = "SNOOZED";
 
   private static final String SUBMIT = """
       select h.task_id, h.outcome
@@ -213,8 +211,12 @@ public final class Rdq {
 
   /** Returns a task with its history. This needs the capability {@code viewer}, and the payload {@code inspector}. */
   public Envelope envelope(UUID id) {
-    String json = joined(c -> Sql.query(c, row -> row.getString(1), "select rdq.envelope(?::uuid)", id).get(0));
-    return Envelope.parse(json.getBytes(UTF_8), codec);
+    return Envelope.parse(envelopeJson(id).getBytes(UTF_8), codec);
+  }
+
+  /** Returns the whole envelope, as an import takes it, with the keys that {@link Envelope} lacks, such as the checkpoint. */
+  public String envelopeJson(UUID id) {
+    return joined(c -> Sql.query(c, row -> row.getString(1), "select rdq.envelope(?::uuid)", id).get(0));
   }
 
   private Encoded encode(NewTask task) {
@@ -246,7 +248,7 @@ public final class Rdq {
   }
 
   private static Map<String, Object> describe(Throwable error) {
-    return SnoozeException.in(error).isPresent() ? new HashMap<>(Map.of("class", SNOOZED)) : Failure.of(error);
+    return SnoozeException.in(error).isPresent() ? new HashMap<>(Map.of("class", SnoozeException.CLASS)) : Failure.of(error);
   }
 
   /** Commits a failed call, once, however often its commit goes unanswered. */
@@ -295,7 +297,7 @@ public final class Rdq {
   }
 
   private static Submitted logged(Submitted submitted, Encoded task, Map<String, Object> failure) {
-    if (submitted != null && SNOOZED.equals(failure.get("class"))) {
+    if (submitted != null && SnoozeException.CLASS.equals(failure.get("class"))) {
       LOG.info("Handed a snooze over to task {} in {}", submitted.id(), task.type().queue());
     } else if (submitted != null) {
       // Only the type, because a message may quote the payload.

@@ -1,7 +1,10 @@
 package rdq;
 
 import java.time.Duration;
+import java.util.Comparator;
+import java.util.List;
 import java.util.Optional;
+import java.util.stream.Stream;
 import rdq.internal.Failure;
 
 /**
@@ -9,6 +12,9 @@ import rdq.internal.Failure;
  * a dead letter if it snoozes past its deadline, or more than 1,000 times.
  */
 public final class SnoozeException extends RuntimeException {
+  /** An error of this class tells {@code rdq.hand_over} to store no failure. */
+  static final String CLASS = "SNOOZED";
+
   private static final long serialVersionUID = 1;
   private static final Duration LONGEST = Duration.ofDays(365);
 
@@ -34,11 +40,21 @@ public final class SnoozeException extends RuntimeException {
 
   /**
    * Returns the snooze for which a worker takes an exception, so that middleware need not record it as a failure. A snooze
-   * may be anywhere in a chain of causes, but not beneath a {@link PermanentException}.
+   * may be anywhere in a chain of causes, as a {@link TaskException} may, and the outermost of them counts. Suppressed
+   * exceptions count only if they have such a mark. All must then be snoozes, and the longest counts.
    */
   public static Optional<SnoozeException> in(Throwable error) {
-    return Failure.chain(error).stream().takeWhile(link -> !(link instanceof PermanentException))
-        .filter(SnoozeException.class::isInstance).map(SnoozeException.class::cast).findFirst();
+    List<Throwable> chain = Failure.chain(error);
+    if (outermostMark(chain).noneMatch(SnoozeException.class::isInstance)) {
+      return Optional.empty();
+    }
+    var marks = Stream.concat(Stream.of(chain), Failure.suppressed(chain)).flatMap(SnoozeException::outermostMark).toList();
+    return marks.stream().anyMatch(Failure::isMark) ? Optional.empty()
+        : marks.stream().map(SnoozeException.class::cast).max(Comparator.comparing(SnoozeException::delay));
+  }
+
+  private static Stream<Throwable> outermostMark(List<Throwable> chain) {
+    return chain.stream().filter(link -> link instanceof SnoozeException || Failure.isMark(link)).limit(1);
   }
 
   /** Returns how long the task waits. */

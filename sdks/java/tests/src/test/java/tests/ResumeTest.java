@@ -6,6 +6,9 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
+import java.math.BigDecimal;
+import java.sql.Connection;
+import java.sql.SQLException;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
@@ -15,13 +18,16 @@ import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.atomic.AtomicInteger;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.junit.jupiter.api.Test;
+import org.springframework.beans.DirectFieldAccessor;
+import org.springframework.jdbc.datasource.DelegatingDataSource;
 import org.springframework.kafka.listener.ListenerExecutionFailedException;
 import rdq.PermanentException;
 import rdq.Rdq;
-import rdq.RdqException;
 import rdq.SnoozeException;
+import rdq.TransientException;
 import rdq.internal.Failure;
 import rdq.internal.Sql;
 import rdq.spring.RdqRecoverer;
@@ -70,6 +76,7 @@ class ResumeTest extends DatabaseTest {
     assertEquals(List.of(0, true, 1, 2), seen);
     assertEquals(List.of("FAILED", "RELEASED", "RELEASED"), outcomes(id));
     assertEquals("3", saved(id));
+    assertTrue(rdq.envelopeJson(id).contains("\"checkpoint\": 3"));
   }
 
   @Test
@@ -81,16 +88,15 @@ class ResumeTest extends DatabaseTest {
       context.saveCheckpoint(null);
       assertEquals(Optional.empty(), context.loadCheckpoint(String.class));
       context.saveCheckpoint("secret");
-      for (Object value : List.of("secret\0", "secret\ud800", new RawValue("secret"))) {
-        var refusal = assertThrows(IllegalArgumentException.class, () -> context.saveCheckpoint(value));
+      for (Object value : List.of("secret\0", "secret\ud800", new RawValue("secret"), new BigDecimal("1e-99999"))) {
+        var refusal = assertThrows(PermanentException.class, () -> context.saveCheckpoint(value));
         assertFalse(Failure.of(refusal).toString().contains("secret"));
       }
       var unreadable = assertThrows(IllegalArgumentException.class, () -> context.loadCheckpoint(Long.class));
       assertFalse(Failure.of(unreadable).toString().contains("secret"));
       // Only the spaces of a jsonb make the first too large.
       for (int[] value : List.of(new int[30_000], new int[40_000])) {
-        assertEquals(RdqException.Reason.PAYLOAD_TOO_LARGE,
-            assertThrows(RdqException.class, () -> context.saveCheckpoint(value)).reason());
+        assertTrue(assertThrows(PermanentException.class, () -> context.saveCheckpoint(value)).getMessage().contains("limit"));
       }
       db.queryForList("select rdq.cancel(?::uuid)", id);
       assertThrows(CancellationException.class, () -> context.saveCheckpoint(0));
@@ -156,6 +162,50 @@ class ResumeTest extends DatabaseTest {
     }
     ids.forEach(id -> assertTrue(firstAttempt(id).message().get().contains("rdq-runner migrate")));
     assertTrue(hoursUntilDue(ids.get(2)) >= 3);
+  }
+
+  @Test
+  void aSaveWaitsForTheDatabaseAndThenReleasesItsTask() throws Exception {
+    UUID id = submit(1);
+    var missing = direct(queue);
+    missing.setDatabaseName("missing");
+    var refusals = new AtomicInteger(3);
+    var source = new DelegatingDataSource(direct(queue)) {
+      @Override
+      public Connection getConnection() throws SQLException {
+        boolean refuses = Thread.currentThread().getName().startsWith("rdq-checkpoint") && refusals.getAndDecrement() > 0;
+        return refuses ? missing.getConnection() : super.getConnection();
+      }
+    };
+    worker().connections(source).handle(charge, (task, context) -> {
+      if (task.attemptNo() == 1) {
+        context.saveCheckpoint(1);
+        new DirectFieldAccessor(context).setPropertyValue("checkpoints.sessions.patience", Duration.ZERO);
+        context.saveCheckpoint(2);
+      }
+    }).build().runUntilIdle();
+    assertEquals("RELEASED", firstAttempt(id).outcome());
+    assertEquals("1", saved(id));
+  }
+
+  @Test
+  void aCallThatSnoozesPastItsDeadlineIsStoredUntilThen() {
+    var task = charge.with(new Charge(1)).giveUpAt(Instant.now().plus(HOUR));
+    rdq.handOver(task, snooze);
+    rdq.submit(task.error(snooze));
+    rdq.submitAll(List.of(task.error(snooze), task.error(snooze)));
+    assertEquals(List.of(1L, 1L, 1L, 1L), tasks().stream().map(this::hoursUntilDue).toList());
+  }
+
+  @Test
+  void aSnoozeHidesNoOtherMark() {
+    assertEquals(Optional.empty(), SnoozeException.in(new TransientException("no", snooze)));
+    var shorter = new SnoozeException(HOUR);
+    shorter.addSuppressed(snooze);
+    shorter.addSuppressed(new IOException("cannot close"));
+    assertEquals(Optional.of(snooze), SnoozeException.in(shorter));
+    shorter.addSuppressed(new PermanentException("no"));
+    assertEquals(Optional.empty(), SnoozeException.in(shorter));
   }
 
   @Test

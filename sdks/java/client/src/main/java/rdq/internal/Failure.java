@@ -90,11 +90,13 @@ public final class Failure {
     return answer;
   }
 
-  private static Stream<List<Throwable>> suppressed(List<Throwable> chain) {
+  /** Returns the chain of each exception that a link of this one has suppressed. */
+  public static Stream<List<Throwable>> suppressed(List<Throwable> chain) {
     return chain.stream().flatMap(link -> Stream.of(link.getSuppressed())).map(Failure::chain);
   }
 
-  private static boolean isMark(Throwable link) {
+  /** Tells whether an exception states the class of its failure. */
+  public static boolean isMark(Throwable link) {
     return link instanceof TaskException || link instanceof HttpStatusException;
   }
 

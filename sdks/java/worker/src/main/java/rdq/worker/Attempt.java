@@ -33,6 +33,8 @@ import rdq.internal.Sql;
  */
 final class Attempt implements TaskContext {
   private static final Logger LOG = LoggerFactory.getLogger(Worker.class);
+  /** The wait of a task for which the worker had no connection. */
+  private static final Duration SHORTAGE_DELAY = Duration.ofSeconds(10);
   /** Even a long lease is renewed so often, because that is how a handler learns of an operator's cancel. */
   private static final long LONGEST_RENEWAL = 5 * Clock.SECOND;
   private static final Outcome CANCELLED = new Outcome.Released("the worker has stopped the handler", Duration.ZERO);
@@ -340,7 +342,10 @@ final class Attempt implements TaskContext {
     }
     if (chain.stream().anyMatch(Transaction.NoConnection.class::isInstance)) {
       String cause = chain.get(chain.size() - 1).toString();
-      return new Outcome.Released("the worker had no connection for the handler", Duration.ofSeconds(10), cause);
+      return new Outcome.Released("the worker had no connection for the handler", SHORTAGE_DELAY, cause);
+    }
+    if (chain.get(chain.size() - 1) instanceof SessionPool.Unavailable away) {
+      return new Outcome.Released("the database was unavailable for the checkpoint", SHORTAGE_DELAY, away.getMessage());
     }
     if (chain.get(chain.size() - 1) instanceof UnknownField unknown) {
       return Outcome.Released.forNewerWorker(unknown.getMessage());

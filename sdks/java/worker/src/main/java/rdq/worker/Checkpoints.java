@@ -8,11 +8,16 @@ import java.util.Optional;
 import java.util.UUID;
 import java.util.regex.Pattern;
 import rdq.JsonCodec;
+import rdq.PermanentException;
+import rdq.RdqException;
 import rdq.internal.Json;
 
 /** Loads and saves the checkpoints of a worker's tasks. It passes on no exception of the codec, which may quote them. */
 final class Checkpoints implements AutoCloseable {
   private static final int MOST_BYTES = 64 * 1024;
+  private static final String TOO_DEEP_OR_LARGE = "RD002|RD006";
+  /** The SQLSTATEs of bad data, such as a character that the encoding lacks, and of a limit. */
+  private static final String UNSTORABLE = "(22|54)...";
   /** JSON as far as its tokens go. A lenient library writes NaN without quotes, and reads it back. */
   private static final Pattern TOKENS =
       Pattern.compile("(?:\"(?:[^\"\\\\]++|\\\\.)*+\"|[-+.\\deE\\s,:\\[\\]{}]++|true|false|null)*+");
@@ -38,7 +43,18 @@ final class Checkpoints implements AutoCloseable {
   void save(UUID id, UUID token, Object value) throws SQLException {
     String json = value == null ? null : encode(value);
     String sql = "select rdq.save_checkpoint(?::uuid, ?::uuid, ?::jsonb)";
-    sessions.call(session -> session.query(row -> null, sql, id, token, json));
+    try {
+      sessions.call(session -> session.query(row -> null, sql, id, token, json));
+    } catch (SQLException e) {
+      // Without the cause, which may quote the value.
+      String state = String.valueOf(e.getSQLState());
+      if (state.matches(TOO_DEEP_OR_LARGE)) {
+        throw new PermanentException(new RdqException(e).getMessage());
+      } else if (state.matches(UNSTORABLE)) {
+        throw new PermanentException("the database cannot store the checkpoint (" + state + ")");
+      }
+      throw e;
+    }
   }
 
   /** Returns {@code Long.class} for {@code long.class}, which has the same static type but can cast nothing. */
@@ -48,7 +64,7 @@ final class Checkpoints implements AutoCloseable {
   }
 
   /** Refuses what PostgreSQL cannot parse, and would quote in its log. */
-  private String encode(Object value) throws SQLException {
+  private String encode(Object value) {
     String refusal = "the checkpoint, a " + value.getClass().getName() + ", must be JSON without NaN, NUL or unpaired surrogates";
     String json;
     int size;
@@ -58,13 +74,13 @@ final class Checkpoints implements AutoCloseable {
       // Writing it again checks its strings, and drops the codec's spaces and escapes, which do not count for the limit.
       size = json.equals("null") ? 0 : Json.write(codec.decode(bytes, Object.class)).getBytes(UTF_8).length;
     } catch (IllegalArgumentException e) {
-      throw new IllegalArgumentException(refusal + typeOfCause(e));
+      throw new PermanentException(refusal + typeOfCause(e));
     }
     if (size > MOST_BYTES) {
-      throw new SQLException("the checkpoint has " + size + " bytes, and the limit is " + MOST_BYTES
-          + ". Keep the data elsewhere, and save a key or a position. Nothing was changed.", "RD006");
+      throw new PermanentException("the checkpoint has " + size + " bytes, and the limit is " + MOST_BYTES
+          + ". Keep the data elsewhere, and save a key or a position. Nothing was changed.");
     } else if (!TOKENS.matcher(json).matches()) {
-      throw new IllegalArgumentException(refusal);
+      throw new PermanentException(refusal);
     }
     return json;
   }

@@ -1,7 +1,8 @@
 package rdq.worker;
 
 import java.sql.SQLException;
-import java.sql.SQLTimeoutException;
+import java.sql.SQLTransientConnectionException;
+import java.time.Duration;
 import java.util.ArrayDeque;
 import java.util.Deque;
 import java.util.concurrent.CompletableFuture;
@@ -11,6 +12,7 @@ import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import javax.sql.DataSource;
+import rdq.RdqException;
 import rdq.internal.Sql;
 
 /**
@@ -22,14 +24,21 @@ import rdq.internal.Sql;
 final class SessionPool implements AutoCloseable {
   /** With several connections, saves share the wait for the disk, and one locked task holds up no other. */
   private static final int MOST_SESSIONS = 4;
-  /** That is time to give up on a silent connection, and to use a new one. */
-  private static final long PATIENCE_SECONDS = 60;
+  /**
+   * The refusals that may be gone at the next try: a statement that was prepared before an upgrade, a read-only server, a
+   * rollback, a shortage, a lock, a cancel and a fault of the system.
+   */
+  private static final String PASSING_STATES = "(0A|25|26|40|53|55|57|58)...";
+  private static final long PAUSE_MS = 100;
+  private static final long LONGEST_PAUSE_MS = 1000;
   private static final long IDLE_THREAD_SECONDS = 10;
 
   private final DataSource dataSource;
   private final ThreadPoolExecutor threads;
   private final Deque<Session> idle = new ArrayDeque<>();
-  private boolean closed;
+  /** That outlasts a restart, and is time to give up on a silent connection and use a new one. */
+  private final Duration patience = Duration.ofMinutes(1);
+  private volatile boolean closed;
 
   SessionPool(DataSource dataSource) {
     this.dataSource = dataSource;
@@ -40,33 +49,40 @@ final class SessionPool implements AutoCloseable {
     threads.allowCoreThreadTimeOut(true);
   }
 
-  /** Makes a call that is safe to repeat. An interrupt does not end the wait, and the thread stays interrupted. */
+  /**
+   * Makes a call that is safe to repeat. It waits through an outage, because a handler that failed instead would spend an
+   * attempt, and repeat the step that it has just done. An interrupt does not end the wait, and the thread stays interrupted.
+   */
   <T> T call(Sql.Call<Session, T> call) throws SQLException {
-    try {
-      return CompletableFuture.supplyAsync(() -> onSession(call), threads).orTimeout(PATIENCE_SECONDS, TimeUnit.SECONDS).join();
-    } catch (CompletionException e) {
-      if (e.getCause() instanceof SQLException cause) {
-        throw cause;
-      } else if (e.getCause() instanceof TimeoutException) {
-        throw new SQLTimeoutException("the database has not answered within " + PATIENCE_SECONDS + " s", "08006");
+    long giveUpAt = Clock.now() + patience.toNanos();
+    String why = "the database has not answered in time";
+    // The first repeat comes at once, because the connection may have broken while it was idle.
+    for (long pause = 0; Clock.now() < giveUpAt; pause = Math.min(pause + PAUSE_MS, LONGEST_PAUSE_MS)) {
+      try {
+        return CompletableFuture.supplyAsync(() -> onSession(call), threads)
+            .orTimeout(giveUpAt - Clock.now(), TimeUnit.NANOSECONDS).join();
+      } catch (CompletionException e) {
+        if (e.getCause() instanceof Unavailable away && !closed) {
+          why = away.getMessage();
+        } else if (e.getCause() instanceof SQLException cause) {
+          throw cause;
+        } else if (!(e.getCause() instanceof TimeoutException)) {
+          throw e;
+        }
       }
-      throw e;
+      // Unlike a sleep, this ignores an interrupt.
+      new CompletableFuture<Void>().completeOnTimeout(null, pause, TimeUnit.MILLISECONDS).join();
     }
+    throw new Unavailable(why);
   }
 
   private <T> T onSession(Sql.Call<Session, T> call) {
     Session session = take();
     try {
-      for (boolean first = true; ; first = false) {
-        try {
-          return call.apply(session);
-        } catch (SQLException e) {
-          // The first connection may have broken while it was idle.
-          if (!first || session.isConnected()) {
-            throw new CompletionException(e);
-          }
-        }
-      }
+      return call.apply(session);
+    } catch (SQLException e) {
+      boolean mayPass = !session.isConnected() || String.valueOf(e.getSQLState()).matches(PASSING_STATES);
+      throw new CompletionException(mayPass ? new Unavailable(new RdqException(e).getMessage()) : e);
     } finally {
       put(session);
     }
@@ -92,5 +108,14 @@ final class SessionPool implements AutoCloseable {
     idle.clear();
     // Not a shutdown, because a handler that outlasts its worker should learn that its claim is lost.
     threads.setKeepAliveTime(1, TimeUnit.MILLISECONDS);
+  }
+
+  /** The database is away, which is not the task's fault. */
+  static final class Unavailable extends SQLTransientConnectionException {
+    private static final long serialVersionUID = 1;
+
+    Unavailable(String why) {
+      super(why, "08006");
+    }
   }
 }

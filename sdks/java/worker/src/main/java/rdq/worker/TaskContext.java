@@ -78,10 +78,13 @@ public interface TaskContext {
    *
    * <p>It works in a shutdown, also in an interrupted thread. If the save is refused, the last checkpoint stays.
    *
+   * <p>A save or load waits a minute for a database that is away. Let its exception pass then, and the task is released,
+   * which costs no attempt.
+   *
    * @throws CancellationException if this attempt no longer holds the task
-   * @throws IllegalArgumentException if JSON or PostgreSQL cannot hold the value
-   * @throws rdq.RdqException if the value is too large, or the database cannot be reached
-   * @throws rdq.PermanentException in a transactional handler, whose work is rolled back as a whole
+   * @throws rdq.PermanentException if the value is too large or cannot be stored, since each retry would repeat the work and
+   *     fail again; and in a transactional handler, whose work is rolled back as a whole
+   * @throws rdq.RdqException if the database stays away, or the role lacks a right
    */
   default void saveCheckpoint(Object value) {
     throw new UnsupportedOperationException(getClass().getName() + " does not implement saveCheckpoint");
