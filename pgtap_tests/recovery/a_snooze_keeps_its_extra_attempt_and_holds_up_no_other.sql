@@ -1,6 +1,6 @@
 begin isolation level read committed;
 \ir ../helpers/recovery.psql
-select plan(29);
+select plan(33);
 
 -- Lets time pass and ticks. Then up to so many due tasks snooze, and it returns their answers: '2 PENDING'.
 create function pg_temp.snooze_after(span interval, delay interval, tasks integer default 100) returns text
@@ -79,20 +79,33 @@ select pg_temp.down(), pg_temp.lose('a', 30), pg_temp.up(), pg_temp.snooze_after
 select is(pg_temp.snooze_after('1 minute', '1 second'), '1 PENDING', 'another probe goes while the first snoozes');
 select pg_temp.tick(), clock.skip('2 seconds'), pg_temp.work();
 select is(
-  array(select pg_temp.snooze_after('0', '1 day') from generate_series(1, 4)), '{10 PENDING,10 PENDING,8 PENDING,0}',
-  'its late success starts a run, in whose window a snooze frees a place, and earns none'
+  array(select pg_temp.snooze_after('0', '1 day') from generate_series(1, 3)), '{10 PENDING,0,0}',
+  'its late success starts a run, in whose window a snooze keeps its place'
 );
-select pg_temp.tick();
-select is(pg_temp.recovering(), 'a RESTING 29', 'the incident does not wait for them');
-select is_empty('select from rdq.recovery_task where due_at = ''-infinity''', 'and they are not first in its line');
 savepoint sent;
 select rdq.cancel_run(run_id) from rdq.runs;
 select pg_temp.tick();
 select is(pg_temp.letters(), 29::bigint, 'to cancel the run puts them back');
 rollback to sent;
-select pg_temp.live('2 hours');
-select is((state, matched, undecided)::text, '(DONE,28,28)', 'after an hour, ticks leave the run alone') from rdq.runs;
-select is(pg_temp.live('1 day') || pg_temp.recovering(), '29', 'all arrive in the end');
+select pg_temp.live('61 minutes');
+select alike(concat_ws(' ', s.state, s.undecided, s.state_reason), 'CANCELLED 10 %snoozed%', 'it waits only an hour')
+from rdq.runs r, rdq.run_status(r.run_id) s;
+select is(pg_temp.recovering(), 'a RESTING 29', 'the incident does not wait for them');
+select is(count(*), 18::bigint, 'and they are not first in its line') from rdq.recovery_task where due_at = '-infinity';
+select is(pg_temp.live('1 minute', 2), 18, 'so the others arrive before them');
+select is(pg_temp.live('1 day') || pg_temp.recovering(), '11', 'and all in the end');
+
+rollback to empty;
+select pg_temp.down(), pg_temp.lose('a', 11), pg_temp.up(), clock.skip('1 minute'), pg_temp.tick(), pg_temp.work();
+select pg_temp.snooze_after('0', '1 day'), pg_temp.tick(), pg_temp.tick();
+select is(pg_temp.recovering(), 'a RESTING 10', 'if its run has sent all, an incident rests at once');
+select pg_temp.live('61 minutes');
+select is((state, undecided)::text, '(DONE,10)', 'and after an hour, ticks leave that run alone') from rdq.runs;
+
+rollback to empty;
+select pg_temp.down(), pg_temp.lose('a', 30);
+select pg_temp.snooze_after('10 seconds', '1 day') from generate_series(1, 30);
+select cmp_ok(30 - pg_temp.letters(), '<=', 4 + 5::bigint, 'probes that snooze keep four short pauses, then "every"');
 
 rollback to empty;
 select rdq.alter_queue('q', '{"lane_order": "strict", "lane_on_dead": "park"}');

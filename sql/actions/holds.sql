@@ -10,11 +10,7 @@
 
 -- Counts the due tasks of a redrive: those that wait for a worker, those that their lanes hold, and those of the latter that wait
 -- behind a dead letter. holds has the queues and lanes to pass, each with the reason.
--- snoozing counts the tasks that wait for the end of a snooze, and snoozing_in_round those among round_sent.
-create or replace function rdq._run_pressure(
-  run rdq.run, out backlog bigint, out held bigint, out behind_dead bigint, out holds jsonb, out snoozing bigint,
-  out snoozing_in_round bigint
-)
+create or replace function rdq._pressure(run rdq.run, out backlog bigint, out held bigint, out behind_dead bigint, out holds jsonb)
 language plpgsql
 set enable_seqscan = off
 set enable_nestloop = on
@@ -25,31 +21,14 @@ declare
   moment constant timestamptz := clock_timestamp();
 begin
   if run.is_open and run.per_second is null then
-    select 0, 0, 0, '{}', 0, 0 into backlog, held, behind_dead, holds, snoozing, snoozing_in_round;
+    select 0, 0, 0, '{}' into backlog, held, behind_dead, holds;
     return;
   end if;
   -- Reads redriven_undecided.
-  with ticket as materialized (
-    select o.*, d.*
-    from (
-      select o.task_id, o.life, o.sent_at from rdq.redriven o
-      where o.redrive_id = run.run_id and o.outcome is null limit 20000
-    ) o
-    cross join lateral (
-      select d.queue, d.lane_id, d.due_at, d.seq from rdq.due d where d.task_id = o.task_id limit 1
-    ) d
-  ),
-  snoozed as materialized (
-    -- Of the tasks of earlier rounds, _send_again() has taken those that had failed.
-    select (d.sent_at < run.round_began_at) is not true or a.finished_at >= run.round_began_at
-      and (select f.finished_at >= d.sent_at from rdq._last_failure(d.task_id, d.life) f) as is_in_round
-    from ticket d
-    cross join lateral rdq._final_snooze(d.task_id, d.life) a
-    where not run.is_open and d.due_at > moment and a.finished_at >= d.sent_at
-  ),
-  lane as materialized (
+  with lane as materialized (
     select d.queue, d.lane_id, count(*) as tasks, min(d.due_at) as due_at, min(d.seq) as seq
-    from ticket d
+    from (select o.task_id from rdq.redriven o where o.redrive_id = run.run_id and o.outcome is null limit 20000) o
+    cross join lateral (select d.queue, d.lane_id, d.due_at, d.seq from rdq.due d where d.task_id = o.task_id limit 1) d
     where d.due_at <= moment
     group by 1, 2
   ),
@@ -79,14 +58,13 @@ begin
       where j.hold <> 'limit' and (j.head is null or j.head not in (
         select p.task_id from rdq._pending(run.run_id) p where (p.task_id in (select h.head from judged h)) is true
       ))
-    ), '{}'),
-    (select count(*) from snoozed), (select count(*) from snoozed s where s.is_in_round)
-  into backlog, held, behind_dead, holds, snoozing, snoozing_in_round
+    ), '{}')
+  into backlog, held, behind_dead, holds
   from judged j;
 end
 $$;
 
--- Adjusts the limit of a run's backlog to what _run_pressure() has found.
+-- Adjusts the limit of a run's backlog to what _pressure() has found.
 create or replace function rdq._under_pressure(run rdq.run, backlog bigint, holds jsonb) returns rdq.run
 language plpgsql immutable
 as $$

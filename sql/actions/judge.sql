@@ -130,6 +130,40 @@ begin
 end
 $$;
 
+-- Tells whether a task has snoozed since it was sent. It may be due or running again.
+create or replace function rdq._has_snoozed(sent rdq.redriven) returns boolean
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  return exists (select from rdq._final_snooze(sent.task_id, sent.life) a where a.finished_at >= sent.sent_at);
+end
+$$;
+
+-- Tells whether a run has long sent nothing, and all its undecided tasks have snoozed. A run of recovery then ends,
+-- and leaves them out: its incidents send no probe meanwhile, and the "within" of their other tasks runs out.
+create or replace function rdq._is_stalled_by_snoozes(run rdq.run) returns boolean
+language plpgsql
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  -- The next run begins with a small window again, so tasks that poll for some minutes must not end this one.
+  longest_wait constant interval := '1 hour';
+begin
+  if rdq._undecided(run) = 0 or run.sent_at > clock_timestamp() - longest_wait then
+    return false;
+  end if;
+  -- Reads redriven_undecided.
+  return not exists (
+    select from rdq.redriven o where o.redrive_id = run.run_id and o.outcome is null and not rdq._has_snoozed(o)
+  ) and exists (select from rdq.redriven o where o.redrive_id = run.run_id and o.outcome is null);
+end
+$$;
+
 -- Makes a sentence of the code with which a redrive has halted.
 create or replace function rdq._halt_in_words(run rdq.run, doubt text, failing uuid[], at_broker bigint) returns text
 language plpgsql stable

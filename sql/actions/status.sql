@@ -49,7 +49,11 @@ set plan_cache_mode = force_generic_plan
 as $$
   select
     t.run_id, t.verb, t.state, w.code,
-    nullif(concat_ws('; ', coalesce(rdq._wait_in_words(w.code), r.state_reason), nullif(r.reverted, 0) || ' taken back by a revert'), ''),
+    nullif(concat_ws(
+      '; ', coalesce(rdq._wait_in_words(w.code), r.state_reason),
+      case when w.code in ('window', 'outcomes') then rdq._snoozes_in_words(r) end,
+      nullif(r.reverted, 0) || ' taken back by a revert'
+    ), ''),
     t.matched, t.done, t.matched - t.done - t.skipped,
     t.skipped, r.skipped_why, r.left_out, t.succeeded, t.died, t.cancelled, t.undecided, rdq._window_size(r), h.held_up_by,
     rdq.cause_name(t.filter), s.*, o.*, t.state <> 'RUNNING' and (t.state <> 'DONE' or t.undecided = 0),
@@ -100,6 +104,7 @@ comment on function rdq.run_status(uuid) is
 - `state_code`, `state_reason`: why it does not go on, as a code and a sentence. A running one waits for `window`, `pace`, `workers`,
   `lanes`, `queue_paused`, `locks`, `outcomes` or `no_tick`. A halted one has `too_many_failing`, `too_many_died`, `behind_dead`,
   `in_doubt`, `target_gone`, `trial_failed` or `trial_cancelled`. After a pause or cancel, the sentence is the operator''s reason.
+  For `window` and `outcomes`, it also counts the tasks that snooze, among 200.
 - `skipped_why`: `changed` by somebody else; `key_held`, because a live task has the dedupe key; `no_span`, because the task was submitted
   after its own deadline; `withdrawn` by its producer; `out_of_order`; or `blocking` a strict lane
 - `max_out`: how many tasks its window lets out, or null if that is open
@@ -117,6 +122,7 @@ comment on function rdq.run_status(uuid) is
 - `edit`, `patch`: how it edits payloads. The patch is shown as a payload would be.
 - `options`: those of `rdq.start_run`, and `recovery` if no person has started it. Such a run gives each task one attempt, and counts it as
   `died` if that fails. Where another would halt, it is `CANCELLED` with that `state_code`, and its recovery rests.
+  The code is `snoozing` if snoozes have filled its window for an hour.
 
 Errors: RD003.';
 
@@ -134,6 +140,30 @@ return case code
   when 'locks' then 'it waits for tasks that another transaction has locked'
   when 'no_tick' then 'no worker has continued it for a minute: start one, or call rdq.tick'
 end;
+
+-- Says how many tasks of a run wait for the end of a snooze, or returns null.
+create or replace function rdq._snoozes_in_words(run rdq.run) returns text
+language plpgsql stable
+-- Runs with the settings of run_status(). Reads redriven_undecided.
+as $$
+declare
+  most_tasks constant integer := 200;
+begin
+  return (
+    select concat(
+      case when rdq._undecided(run) > most_tasks then 'at least ' end, count(*),
+      rdq._inflected(' of them {snoozes, and|snooze, and the next} is due at ', count(*)),
+      rdq._utc_minute(min(d.due_at))
+    )
+    from (
+      select o as sent from rdq.redriven o where o.redrive_id = run.run_id and o.outcome is null limit most_tasks
+    ) o
+    cross join lateral (select d.due_at from rdq.due d where d.task_id = (o.sent).task_id limit 1) d
+    where case when d.due_at > statement_timestamp() then rdq._has_snoozed(o.sent) end
+    having count(*) > 0
+  );
+end
+$$;
 
 -- Counts the tasks of a redrive that their lane or queue holds back, by cause: among 200 that it has sent, or else among the
 -- next 200.

@@ -44,10 +44,8 @@ as $$
 declare
   own_actor constant text := current_setting('rdq.actor', true);
   waited_for constant text := run.state_code;
-  -- Each step looks at all tasks that snooze, which may go on for months. So they delay DONE only for so long.
-  snoozes_awaited_for constant interval := '1 hour';
   pressure record;
-  awaited rdq.run;
+  has_waited_enough boolean;
 begin
   run := rdq._count_outcomes(run);
   if run.state <> 'RUNNING' then
@@ -55,18 +53,14 @@ begin
   end if;
   run.stepped_at := clock_timestamp();
   run.state_code := null;
-  run := rdq._halted_if_failing(run);
+  run := rdq._opened_if_proven(rdq._halted_if_failing(run));
   if run.state <> 'RUNNING' then
     return rdq._saved(run);
   end if;
-  pressure := rdq._run_pressure(run);
-  run.is_open := run.is_open or rdq._has_passed_trial(run, pressure.snoozing, pressure.snoozing_in_round);
+  pressure := rdq._pressure(run);
   -- What is done to the tasks is the operator's deed, not that of the worker whose tick does it.
   perform set_config('rdq.actor', run.actor, true);
-  run := rdq._work(
-    rdq._under_pressure(run, pressure.backlog, pressure.holds), max_tasks, holds => pressure.holds,
-    held => pressure.snoozing_in_round + case when rdq._is_on_trial(run) then 0 else pressure.held end
-  );
+  run := rdq._work(rdq._under_pressure(run, pressure.backlog, pressure.holds), max_tasks, pressure.held, pressure.holds);
   perform set_config('rdq.actor', own_actor, true);
   -- Nothing else can be sent, and all that is out waits behind dead letters. Unless those are its own, another run may be about to
   -- send them, so it looks twice.
@@ -78,11 +72,16 @@ begin
   elsif run.state_code = 'dead_head' then
     run.state_code := 'lanes';
   end if;
-  awaited := run;
-  if run.sent_at < clock_timestamp() - snoozes_awaited_for then
-    awaited.done := run.done - pressure.snoozing;
-  end if;
-  if run.state = 'RUNNING' and not rdq._has_pending(run.run_id) and not rdq._may_halt_yet(awaited) then
+  has_waited_enough := run.state = 'RUNNING' and run.is_recovery and rdq._is_stalled_by_snoozes(run);
+  if has_waited_enough and rdq._has_pending(run.run_id) then
+    run.state := 'CANCELLED';
+    run.state_code := 'snoozing';
+    run.state_reason := 'it has waited long for tasks that have snoozed';
+    run.finished_at := clock_timestamp();
+    perform rdq._announce_run(run);
+  elsif has_waited_enough
+    or run.state = 'RUNNING' and not rdq._has_pending(run.run_id) and not rdq._may_halt_yet(run)
+  then
     run.state := 'DONE';
     run.state_code := null;
     run.state_reason := null;
@@ -93,8 +92,8 @@ begin
 end
 $$;
 
--- Applies the verb of a run to its next tasks, and says in state_code what it then waits for. held is for
--- _room_in(), and holds is that of _run_pressure().
+-- Applies the verb of a run to its next tasks, and says in state_code what it then waits for. held and holds are those of
+-- _pressure().
 create or replace function rdq._work(run rdq.run, max_tasks integer, held bigint, holds jsonb) returns rdq.run
 language plpgsql
 as $$

@@ -8,7 +8,8 @@
 -- Slow start earns its speed, as a connection does in TCP: an unfixed bug meets ten tasks, and a good fix doubles the speed with
 -- every round trip. In a broker's source a success takes minutes, so each allows ten more. Only released calls ask for a trial.
 --
--- A task that snoozes is neither a success nor a failure. Until it is due again, another may go in its place.
+-- A task that snoozes has proved nothing, and may still fail. So it stays out: a trial waits for it, and a slow start
+-- goes on with the successes of the others.
 --
 -- A resume begins a new round, which has earned nothing yet. A slow start sends new first tasks, then the rest, and last what was
 -- failing or dead, so that a few hopeless tasks cannot halt every round. Where an order is kept, those have to come first.
@@ -59,8 +60,7 @@ create or replace function rdq._window_size(run rdq.run) returns bigint
 language sql immutable
 return case when not run.is_open then run.window_first + coalesce(run.window_growth, 0) * run.round_succeeded end;
 
--- Returns how many tasks a run may take now, and what limits that; null if only max_tasks does.
--- held counts the tasks that are out and take no room: they snooze or, except in a trial, their lanes hold them.
+-- Returns how many tasks a run may take now, and what limits that; null if only max_tasks does. held is that of _pressure().
 create or replace function rdq._room_in(run rdq.run, held bigint, max_tasks integer, out tasks bigint, out limit_by text)
 language plpgsql
 as $$
@@ -70,7 +70,7 @@ declare
 begin
   -- The first tasks go together, spaced by the pace, so that they can be judged together.
   if not run.is_open and not run.in_order and (run.round_sent = 0 or rdq._is_on_trial(run)) then
-    tasks := greatest(first_left + case when rdq._is_on_trial(run) then held else 0 end, 0);
+    tasks := greatest(first_left, 0);
     limit_by := 'window';
     return;
   end if;
@@ -89,19 +89,18 @@ begin
 end
 $$;
 
--- Tells whether the window of a trial opens, which the judge has not halted: its tasks have succeeded, or it has
--- nothing left to try. The counts are those of _run_pressure().
-create or replace function rdq._has_passed_trial(run rdq.run, snoozing bigint, snoozing_in_round bigint) returns boolean
+-- Opens the window of a trial that the judge has passed, or that has nothing left to try.
+create or replace function rdq._opened_if_proven(run rdq.run) returns rdq.run
 language plpgsql stable
 as $$
 begin
-  return case
-    when not rdq._is_on_trial(run) then false
-    when rdq._has_pending(run.run_id) then
-      rdq._undecided(run) = snoozing and run.round_succeeded > 0
-        and run.round_sent - snoozing_in_round >= run.round_first
-    else rdq._undecided(run) = 0 or run.round_sent = 0
-  end;
+  if run.state = 'RUNNING' and rdq._is_on_trial(run) then
+    run.is_open := case
+      when rdq._has_pending(run.run_id) then rdq._undecided(run) = 0 and run.round_succeeded > 0 and run.round_sent >= run.round_first
+      else rdq._undecided(run) = 0 or run.round_sent = 0
+    end;
+  end if;
+  return run;
 end
 $$;
 
@@ -216,7 +215,9 @@ begin
   run.is_open := how = 'open';
   delete from rdq.batch b where b.run_id = run.run_id and b.fate is null and b.state = 'again';
   if how = 'on trial' then
-    perform rdq._bring_forward(array(select f.task_id from rdq._failing_again(run.run_id, null) f), run.per_second);
+    perform rdq._bring_forward(array(
+      select f.task_id from rdq._failing_again(run.run_id, null) f where not rdq._is_snoozing(f.task_id)
+    ), run.per_second);
   elsif how = 'slowly' and not run.is_recovery then
     -- Reads dead_by_redrive. Both parts have one snapshot, so a task that dies meanwhile is in one of them.
     perform rdq._add_batch(run.run_id, rdq._end_place(run.run_id, at_front => run.in_order), 'again', array(
@@ -234,7 +235,7 @@ end
 $$;
 
 -- Starts tasks of an earlier round again: redrives those that are dead, and makes those that wait due. It leaves what somebody
--- else has redriven, cancelled or archived since, and letters whose edit was undone.
+-- else has redriven, cancelled or archived since, tasks that snooze, and letters whose edit was undone.
 create or replace function rdq._send_again(run rdq.run, task_ids uuid[]) returns rdq.run
 language plpgsql
 set enable_seqscan = off
@@ -253,6 +254,7 @@ declare
     select g.id
     from unnest(task_ids) g (id)
     where (select true from rdq.redriven o where o.task_id = g.id and (o.redrive_id = run.run_id and o.outcome is null) is true limit 1)
+      and not rdq._is_snoozing(g.id)
   );
   sent constant record := rdq._send_letters(rdq._unedited(run), array(select d.task_id from unnest(letters) d));
   revived constant integer := coalesce(cardinality(sent.moved), 0);
@@ -269,5 +271,15 @@ begin
   run.round_sent := run.round_sent + revived + hurried;
   run.backlog := run.backlog + revived + hurried;
   return run;
+end
+$$;
+
+-- Tells whether a task is PENDING after a snooze.
+create or replace function rdq._is_snoozing(task_id uuid) returns boolean
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  return exists (select from rdq.due d, rdq._final_snooze(d.task_id, d.life) where d.task_id = _is_snoozing.task_id);
 end
 $$;

@@ -1,7 +1,8 @@
 -- Snoozing: a task that snoozes keeps its extra attempt (engine/extra.sql), but recovery does not wait for it.
 --
 -- Its incident rests as after a probe that was released, or when the others of its run have ended, and may then send
--- other tasks. So an incident in any state may have tasks out that have snoozed. No tick polls those of one that rests:
+-- other tasks. A run whose window is full of snoozes ends after a while (actions/judge.sql). So an incident in any
+-- state may have tasks out that have snoozed. No tick polls those of one that rests:
 --
 --   the task succeeds                     if it was a probe, that proves the incident      _read_late_probes()
 --   it fails                              it is put back, and gets its next delay          follow.sql
@@ -9,16 +10,6 @@
 --   a person stops the recovery           it is put back                                   _recall_stopped()
 --
 -- A task that was put back is not sent again before its snooze is over (_eligibility()).
-
--- Tells whether a task has snoozed since recovery sent it. It may be due or running again.
-create or replace function rdq._has_snoozed(sent rdq.redriven) returns boolean
-language plpgsql stable
--- Runs with the settings of its callers.
-as $$
-begin
-  return exists (select from rdq._final_snooze(sent.task_id, sent.life) a where a.finished_at >= sent.sent_at);
-end
-$$;
 
 -- Moves those of the tasks that have snoozed back in their incident's line, so that they hide no task that could go.
 -- They get a look as often as in an outage, because a cancel or a purge leaves their rows in rdq.recovery_task.

@@ -188,7 +188,8 @@ def _left_by_halt(run: Row, now: datetime) -> str:
 
 def _state(run: Row) -> str:
     if has_ended_to_rest(run):
-        return "the outage is not over, so this run has ended and recovery rests"
+        why = run["state_reason"] if run["state_code"] == "snoozing" else "the outage is not over"
+        return f"{why}, so this run has ended and recovery rests"
     reason = "; ".join(filter(None, (_pending_results(run), run["state_reason"])))
     return f"the {run['verb']} is {shown_state(run)}" + (f": {reason}" if reason else "")
 

@@ -160,3 +160,16 @@ def test_only_a_run_that_a_person_has_cancelled_reads_so(
         assert ("CANCELLED" in rdq(*words).output) is by_person
     shown = rdq("runs", "show", run_id).output
     assert ("recovery rests" in shown, "died again" in shown) == (not by_person, False)
+
+
+def test_a_run_that_has_waited_for_snoozes_blames_no_outage(
+    rdq: Rdq, dead: Dead, db: Connection
+) -> None:
+    dead.outage(20)
+    dead.probe(succeed=True)
+    db.execute(
+        "select rdq.snooze(task_id, claim_token, '1 day') from rdq.claim('{payments}', 'w', 20)"
+    )
+    [(run_id,)] = db.execute("update rdq.run set sent_at = now() - interval '2 h' returning run_id")
+    dead.tick()
+    assert "tasks that have snoozed, so this run" in rdq("runs", "show", run_id).output
