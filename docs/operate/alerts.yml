@@ -131,6 +131,7 @@ groups:
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#there-are-dead-letters
           console_url: '{{ $externalLabels.rdq_console }}/causes?queue={{ $labels.queue | urlquery }}'
 
+      # A snooze is RELEASED, and must stay out of both sums: polls would hide tasks that all fail in the end.
       - alert: RdqAttemptsFail
         expr: >-
           sum by (queue, handler) (rate(rdq_attempts_total{outcome="FAILED"}[15m]))
@@ -139,7 +140,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: 'Handler {{ $labels.handler }} in queue {{ $labels.queue }}: {{ $value | humanizePercentage }} of the attempts fail.'
+          summary: 'Handler {{ $labels.handler }} in queue {{ $labels.queue }}: {{ $value | humanizePercentage }} of the attempts fail, not counting snoozes.'
           action: Check the services that the handler uses. With the setting recover, rdq keeps trying, and rdq.recoveries() says until when. Otherwise pause the queue, so that its tasks do not use up their attempts.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#attempts-fail
           console_url: '{{ $externalLabels.rdq_console }}/queues/{{ $labels.queue | urlquery }}'

@@ -9,7 +9,8 @@ language plpgsql stable strict
 -- Runs with the settings of its callers.
 as $$
 declare
-  -- As many as lane_stats() looks at. Among more lanes, the oldest turns show those that wait for a worker.
+  -- As many as lane_stats() looks at. Among more lanes, the oldest turns show those that wait for a worker,
+  -- and the incidents those that wait behind a failure.
   most_lanes constant integer := 200;
   lanes uuid[];
 begin
@@ -21,6 +22,14 @@ begin
     return oldest_due_at;
   end if;
   lanes := rdq._pending_lanes(settings.queue, most_lanes);
+  if cardinality(lanes) >= most_lanes then
+    -- Reads incident_failing.
+    lanes := lanes || array(
+      select i.destination from rdq.incident_record i
+      where i.queue = settings.queue and (i.worked_at > greatest(i.failed_at, i.failed_again_at)) is not true
+      order by i.destination limit most_lanes
+    );
+  end if;
   -- Reads one entry of due_by_lane for each lane, however many tasks wait there.
   return least(case when cardinality(lanes) >= most_lanes then rdq._lanes_ready_since(settings) end, (
     select min(late.since)

@@ -223,7 +223,8 @@ comment on function rdq.queue_health(boolean) is
 - `oldest_attempt_age`: how long the oldest of `rdq.running_tasks` has run. Expired leases do not count.
 - `hung`: attempts that have run for five minutes, and ten times as long as any recent success of their handler; counted up to
   1,001. It compares with up to 1,000 successes of the queue. If fewer than five are of that handler, an attempt must also have
-  run for a day, and for the queue''s `handler_timeout`.';
+  run for a day, and for the queue''s `handler_timeout`. It also compares with the snoozes among the first ten attempts
+  of these tasks.';
 
 -- Counts the dead letters of a queue that were cancelled and the others, and finds the oldest of these.
 create or replace function rdq._count_dead(queue text, out failed bigint, out cancelled bigint, out oldest_failed_at timestamptz)

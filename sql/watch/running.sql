@@ -35,6 +35,8 @@ $$;
 -- Returns those of the 1,001 oldest attempts of a queue that have run for five minutes, and ten times as long as any known success
 -- of their handler. usual is the longest of these successes, if there are five. Without it, an attempt counts as hung only after a
 -- day, or after the handler_timeout if that is longer.
+--
+-- A handler may do its work, snooze, and then succeed at once. So the attempts that have snoozed raise the limit too.
 create or replace function rdq._long_attempts(settings rdq.queue)
 returns table (task_id uuid, handler text, runner text, age interval, usual interval, is_hung boolean)
 language plpgsql stable
@@ -45,6 +47,9 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   long_ago constant timestamptz := statement_timestamp() - interval '5 minutes';
+  times_usual constant integer := 10;
+  -- A task may have a thousand snoozes.
+  first_attempts constant integer := 10;
 begin
   -- An intake holds a task only to send it.
   if not exists (select from rdq._renewed_leases(settings.queue) l where l.claimed_at < long_ago) or rdq._returns(settings.queue) then
@@ -57,18 +62,35 @@ begin
   ),
   -- The latest successes may all be of other handlers, so those from before the oldest attempt are read too.
   history as materialized (
-    select s.handler, count(distinct s.task_id) as successes, max(s.finished_at - s.started_at) as longest
+    select s.handler, count(distinct s.task_id) as successes, max(s.finished_at - s.started_at) as longest,
+      array_agg(distinct s.task_id) as task_ids
     from (select unnest(array[min(o.claimed_at), 'infinity']) from old o) m (moment)
     cross join lateral rdq._successes_around(settings.queue, m.moment, 500, 0) s
     group by s.handler
+  ),
+  -- Reads attempt_pkey, only for the handlers whose successes do not explain their attempts.
+  snoozed as materialized (
+    select o.handler, max(a.finished_at - a.started_at) as longest
+    from (
+      select o.handler, array_agg(o.task_id) as task_ids, statement_timestamp() - min(o.claimed_at) as age
+      from old o group by o.handler
+    ) o
+    left join history h on h.handler = o.handler
+    cross join unnest(case when (o.age <= times_usual * h.longest) is not true then o.task_ids || h.task_ids end) t (id)
+    cross join lateral (
+      select a.* from rdq.attempt a where a.task_id = t.id and a.attempt_no <= first_attempts offset 0
+    ) a
+    where rdq._is_snooze(a.outcome, a.error_type)
+    group by o.handler
   )
   select
     o.task_id, o.handler, o.runner, a.age, case when h.successes >= 5 then h.longest end,
     coalesce(h.successes, 0) >= 5 or a.age > greatest(interval '1 day', settings.handler_timeout)
   from old o
   left join history h on h.handler = o.handler
+  left join snoozed s on s.handler = o.handler
   cross join lateral (select statement_timestamp() - o.claimed_at as age) a
-  where (a.age <= 10 * h.longest) is not true;
+  where (a.age <= times_usual * greatest(h.longest, s.longest)) is not true;
 end
 $$;
 

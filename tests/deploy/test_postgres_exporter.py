@@ -56,9 +56,13 @@ def fire(before: Scrape, after: Scrape, alerts: set[str], folder: Path) -> None:
         for (name, labels), value in after.items()
         if name.startswith("rdq_")
     ]
+    expect_alerts(series, "12m", alerts, folder)
+
+
+def expect_alerts(series: list[dict[str, str]], at: str, alerts: set[str], folder: Path) -> None:
     firing = {
         "expr": 'count by (alertname) (ALERTS{alertstate="firing"})',
-        "eval_time": "12m",
+        "eval_time": at,
         "exp_samples": [{"labels": f'{{alertname="{name}"}}', "value": 1} for name in alerts],
     }
     tests = [{"interval": "1m", "input_series": series, "promql_expr_test": [firing]}]
@@ -109,6 +113,21 @@ def test_a_worker_that_comes_once_a_minute_is_not_missed_until_a_task_has_waited
         between_calls = site.scrape()
     between_calls["rdq_queue_oldest_due_age_seconds", (("queue", "q"),)] = age
     fire(between_calls, between_calls, alerts, tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("succeeded", "failed", "alerts"), [(0, 0, set()), (2, 1, set()), (1, 2, {"RdqAttemptsFail"})]
+)
+def test_snoozes_neither_fire_nor_silence_the_alert_for_failures(
+    tmp_path: Path, succeeded: int, failed: int, alerts: set[str]
+) -> None:
+    per_minute = {"SUCCEEDED": succeeded, "FAILED": failed, "RELEASED": 1000}
+    series = [
+        {"series": f'rdq_attempts_total{{outcome="{outcome}"}}', "values": f"0+{count}x20"}
+        for outcome, count in per_minute.items()
+    ]
+    series.append({"series": "rdq_database_scrape_success", "values": "1+0x20"})
+    expect_alerts(series, "20m", alerts, tmp_path)
 
 
 def test_a_role_that_is_no_viewer_fires_the_alert_for_missing_metrics(

@@ -2,7 +2,7 @@ begin;
 \ir ../../helpers/unroutable.psql
 \ir ../../helpers/why.psql
 \ir ../../helpers/doctor.psql
-select plan(39);
+select plan(40);
 
 -- Snoozes all that is due, so many times. % in the reason stands for the task's name.
 create function pg_temp.snooze(times integer, delay interval default '0', reason text default 'export %') returns void
@@ -117,6 +117,16 @@ select pg_temp.drain(), clock.skip('62 minutes');
 select is(pg_temp.late_minutes(), 9.0, 'they are late from the end of the snooze');
 select pg_temp.start(), clock.skip('1 minute');
 select is(pg_temp.late_minutes(), 1.0, 'or from the start of the next attempt');
+
+-- More lanes snooze than the statistics look at, and the one that they would read last fails.
+select pg_temp.report('a1'), pg_temp.drain(), rdq.alter_queue('q', '{"recover": false}');
+select count(rdq.submit('q', 'h', 'x', lane => 'tenant ' || n % 210)) from generate_series(1, 420) n;
+select pg_temp.snooze(3, '1 day'), clock.skip('1 hour');
+select 'z' || n as last_lane from generate_series(1, 200) n order by rdq._lane_id('q', 'z' || n) desc limit 1 \gset
+select rdq.submit('q', 'h', 'x', lane => :'last_lane') from generate_series(1, 2);
+select rdq.fail(c.task_id, c.claim_token, 'E') from rdq.claim('{q}', 'tester', 100) c;
+select from rdq.claim('{q}', 'tester', 100), rdq.tick(), clock.skip('10 minutes');
+select is(pg_temp.late_minutes(), 10.0, 'many snoozes hide no lane that waits behind a failure');
 
 select * from finish();
 rollback;
