@@ -6,6 +6,7 @@ each failure, and the runner decides whether to send it.
 """
 
 import json
+import logging
 from contextlib import ExitStack
 from contextvars import ContextVar
 from functools import cache, partial
@@ -13,6 +14,7 @@ from typing import Any, Final
 
 import sentry_sdk
 from sentry_sdk.integrations import Integration
+from sentry_sdk.integrations.logging import EventHandler
 from sentry_sdk.scope import Scope, use_isolation_scope
 from sentry_sdk.serializer import serialize
 from sentry_sdk.utils import capture_internal_exceptions
@@ -22,10 +24,12 @@ from rdq_runner.sentry.scrubbing import scrubbed
 from rdq_runner.tasks.attempt_context import context_of, keep_context, notes_of
 from rdq_runner.tasks.reports import Report
 from rdq_runner.tasks.task import Task
-from rdq_runner.text.logs import LOGGER
+from rdq_runner.text.logs import LOGGER, error_trackers
 
 # The note with a child's event as JSON. It is None if Sentry's settings have dropped the event.
 _CHILD_EVENT: Final = "sentry_event"
+# The attribute of a log record that has become an event.
+_IS_CAPTURED: Final = "_rdq_is_captured"
 _has_scope: Final = ContextVar("rdq_has_sentry_scope", default=False)
 
 
@@ -41,8 +45,10 @@ class RdqIntegration(Integration):
       attempt. Its transaction is the handler. rdq adds the tags ``rdq.task_id``, ``rdq.handler``,
       ``rdq.queue``, ``rdq.attempt_no`` and ``rdq.dead_reason``.
     - **Removed** are local variables, command lines, the parameters of queries, and all of a URL
-      but its scheme and host. That holds too for the events that a handler sends itself, and for
-      those of the runner's log. Sentry's spans and logs are not events, and stay as they are.
+      but its scheme and host. That holds for every event of a process that has a runner, because a
+      handler may pass its payload to any thread. A web request that Sentry describes outside an
+      attempt stays as it is, and so do Sentry's spans and logs.
+    - **The errors in rdq's log** are events too, with or without ``LoggingIntegration``.
     - **Messages** of exceptions and of your own breadcrumbs are sent, with their URLs cut. If
       they may quote personal data, remove them in ``before_send``.
     - **A timeout, a callback or a child that died** has no stack. Its events are grouped by
@@ -54,13 +60,15 @@ class RdqIntegration(Integration):
 
     identifier = "rdq"
     _base_scope: Scope | None = None
+    _runs_handlers = False
 
     @staticmethod
     def setup_once() -> None:
         """Called by ``sentry_sdk.init``."""
         integrations.append(_instrument)
+        error_trackers.append(partial(_send_log_record, EventHandler()))
         # The processors of a scope run after those of the integrations, which add sys.argv.
-        sentry_sdk.get_global_scope().add_event_processor(_process_log_event)
+        sentry_sdk.get_global_scope().add_event_processor(_process_any_event)
 
 
 def _active() -> RdqIntegration | None:
@@ -70,6 +78,7 @@ def _active() -> RdqIntegration | None:
 
 def _instrument(handlers: Handlers) -> None:
     if integration := _active():
+        integration._runs_handlers = True
         # Attempts begin without context variables, and would lack the tags that were set at start.
         integration._base_scope = sentry_sdk.get_isolation_scope().fork()
         integration._base_scope.clear_breadcrumbs()
@@ -94,8 +103,11 @@ class _AttemptScope:
         scope.set_tag("rdq.handler", task.handler)
         scope.set_tag("rdq.queue", task.queue)
         scope.set_tag("rdq.attempt_no", str(task.attempt_no))
-        scope.add_event_processor(partial(_process_attempt_event, str(task.id), task.handler))
         self._stack.enter_context(use_isolation_scope(scope))
+        # That has forked the current scope too. Its processors run after those that integrations
+        # add to the isolation scope during the attempt, as Celery's does for the arguments.
+        process = partial(_process_attempt_event, str(task.id), task.handler)
+        sentry_sdk.get_current_scope().add_event_processor(process)
         _has_scope.set(True)
         keep_context(task)  # a later hook may fail, so that the handler never begins
 
@@ -108,7 +120,9 @@ class _ChildScope(_AttemptScope):
 
     def __enter__(self) -> None:
         super().__enter__()
-        if not sentry_sdk.get_client().is_active():
+        if integration := _active():
+            integration._runs_handlers = True
+        elif not sentry_sdk.get_client().is_active():
             sentry_sdk.get_isolation_scope().set_client(_offline_client())
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
@@ -122,7 +136,7 @@ class _ChildScope(_AttemptScope):
         with sentry_sdk.new_scope() as scope:
             # This processor is the last. It returns None, so that nothing is sent from here.
             scope.add_event_processor(lambda event, _: events.append(event))
-            sentry_sdk.capture_exception(error)
+            _capture_anew(error, {})
         text = json.dumps(serialize(events[0]), default=str) if events else None
         notes_of(self._task)[_CHILD_EVENT] = text
 
@@ -154,12 +168,27 @@ def _send_last_failure(task: Task, report: Report) -> None:
         if not _has_scope.get():  # no handler has run in this process
             stack.enter_context(_AttemptScope(task))
         if report.error is not None:
-            sentry_sdk.capture_exception(report.error, tags=tags)
+            _capture_anew(report.error, tags)
         elif _CHILD_EVENT not in notes:
             sentry_sdk.capture_event(_event_without_stack(task, report), tags=tags)
         elif text := notes[_CHILD_EVENT]:
             event = json.loads(text)
             sentry_sdk.capture_event(event, tags=event.get("tags", {}) | tags)
+
+
+def _capture_anew(error: BaseException, tags: dict[str, str]) -> None:
+    """Capture an exception that Sentry may have seen, as in the handler's log, and would drop."""
+    vars(error).pop("_handled_by_sentry", None)  # sentry-sdk 3
+    dedupe = sentry_sdk.get_client().get_integration("dedupe")
+    if last_seen := getattr(dedupe, "_last_seen", None):  # sentry-sdk 2
+        last_seen.set(None)
+    sentry_sdk.capture_exception(error, tags=tags)
+
+
+def _send_log_record(handler: EventHandler, record: logging.LogRecord) -> None:
+    """Send an error of rdq's log, unless ``LoggingIntegration`` has. sentry-sdk 3 leaves it off."""
+    if _active() and not hasattr(record, _IS_CAPTURED):
+        handler.emit(record)
 
 
 def _event_without_stack(task: Task, report: Report) -> Any:
@@ -175,13 +204,19 @@ def _process_attempt_event(task_id: str, handler: str, event: Any, hint: Any) ->
     # Django logs the death of its task as an error, which `_send_last_failure` has sent already.
     if record and record.funcName == "log_task_finished" and task_id in record.args:
         return None
+    event.pop("request", None)  # the integration for gql puts the variables of a query there
+    if event.get("type") == "transaction":  # of sentry-sdk 2; the handler has named it
+        return scrubbed(event)
     # sentry-sdk 3 would name the transaction after the last query, a span without a parent.
     return scrubbed(event) | {"transaction": handler, "transaction_info": {"source": "task"}}
 
 
-def _process_log_event(event: Any, hint: Any) -> Any:
-    """Scrub an event of the runner's log, and group it whatever task or queue it names."""
-    name = getattr(hint.get("log_record"), "rdq_event", None)
-    if name is None or not _active():
+def _process_any_event(event: Any, hint: Any) -> Any:
+    """Scrub the events of a runner's process. Group those of rdq's log, whatever task they name."""
+    if not (integration := _active()):
         return event
-    return scrubbed(event) | {"fingerprint": ["rdq", name]}
+    record = hint.get("log_record")
+    if name := getattr(record, "rdq_event", None):
+        setattr(record, _IS_CAPTURED, True)
+        return scrubbed(event) | {"fingerprint": ["rdq", name]}
+    return scrubbed(event) if integration._runs_handlers else event

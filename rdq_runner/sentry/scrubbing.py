@@ -1,7 +1,7 @@
 """Removes from an event what Sentry collects by itself, and may be a payload or a secret.
 
 It works on the event, because the options for this differ between sentry-sdk 2 and 3, and would
-apply to the rest of the application too.
+apply to the application's processes without a runner too.
 """
 
 import re
@@ -9,11 +9,13 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any, Final
 
-from sentry_sdk.utils import AnnotatedValue, safe_repr
+import sentry_sdk
+from sentry_sdk.utils import AnnotatedValue, current_stacktrace, safe_repr
 
+_STACKS: Final = ("exception", "threads", "stacktrace")
 # The user, tags and contexts are not among these, because the application has chosen them.
-_COLLECTED: Final = ("exception", "threads", "breadcrumbs", "logentry", "message", "extra")
-_DROPPED_KEYS: Final = ("vars", "sys.argv")
+_COLLECTED: Final = (*_STACKS, "breadcrumbs", "logentry", "message", "extra")
+_DROPPED_KEYS: Final = ("vars", "sys.argv", "celery-job")
 # Deeper than any stack frame lies. It ends a structure that contains itself.
 _MAX_DEPTH: Final = 10
 
@@ -32,10 +34,23 @@ _HTTP_KEYS: Final = (
 
 def scrubbed(event: dict[str, Any]) -> dict[str, Any]:
     """Return a copy of an event without local variables, arguments and the paths of URLs."""
+    # Sentry would attach the stack after all processors, and with its variables.
+    if sentry_sdk.get_client().options.get("attach_stacktrace") and _lacks_stack(event):
+        event = event | {"threads": {"values": [_current_thread()]}}
     event = event | {key: _scrubbed(event[key], _MAX_DEPTH) for key in _COLLECTED if key in event}
     for breadcrumb in event.get("breadcrumbs", {}).get("values", ()):
         _remove_arguments(breadcrumb)
     return event
+
+
+def _lacks_stack(event: dict[str, Any]) -> bool:
+    return event.get("type") != "transaction" and event.keys().isdisjoint(_STACKS)
+
+
+def _current_thread() -> dict[str, Any]:
+    frames = current_stacktrace()["frames"]
+    callers = [each for each in frames if not str(each["module"]).startswith("rdq_runner.sentry.")]
+    return {"stacktrace": {"frames": callers}, "crashed": False, "current": True}
 
 
 def _scrubbed(value: object, depth: int) -> Any:

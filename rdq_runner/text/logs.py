@@ -27,6 +27,9 @@ from rdq_runner.text.terminal import visible
 
 LOGGER: Final = logging.getLogger("rdq_runner")
 
+error_trackers: Final[list[Callable[[logging.LogRecord], None]]] = []
+"""They get each error after it was logged. A log handler would turn every line into a record."""
+
 Fields = Mapping[str, object]
 LogFormat = Literal["json", "text"]
 LogLevel = Literal["info", "warning", "error"]
@@ -63,9 +66,10 @@ def log_each(level: int, event: str, each: Iterable[Fields]) -> None:
         message = _Message(event)
         message.fields = {name: value for name, value in fields.items() if value is not None}
         extra = {"rdq_event": event, "rdq_fields": message.fields}
-        LOGGER.handle(
-            LOGGER.makeRecord(LOGGER.name, level, __file__, 0, message, (), None, "log", extra)
-        )
+        record = LOGGER.makeRecord(LOGGER.name, level, __file__, 0, message, (), None, "log", extra)
+        LOGGER.handle(record)
+        for track in error_trackers if level >= logging.ERROR else ():
+            track(record)
 
 
 def on_node(target: Callable[..., object], node: str | None = None) -> Callable[..., None]:

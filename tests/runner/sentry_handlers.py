@@ -2,6 +2,7 @@
 
 import asyncio
 import subprocess
+from contextvars import Context
 from urllib.request import ProxyHandler, build_opener
 
 import sentry_sdk
@@ -25,9 +26,21 @@ def fail(task):
         raise LookupError(f"no answer from {url}") from error
 
 
+def tell(task):
+    def say(card):
+        sentry_sdk.capture_message("declined")
+
+    say(task.json()["card"])
+    Context().run(say, task.json()["card"])  # as in a thread that is older than the attempt
+
+
 def work(task, *_):
     introduce(task)
-    fail(task)
+    try:
+        fail(task)
+    except LookupError:
+        sentry_sdk.capture_exception(tags={"by": "handler"})  # the death is no duplicate of this
+        raise
 
 
 async def work_async(task, *_):

@@ -14,24 +14,26 @@ from psycopg.conninfo import make_conninfo
 
 KINDS = ("thread", "coroutine", "child", "transaction", "async-transaction")
 APPLICATION = """
-import json, logging, os, threading
+import json, os, threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import sentry_sdk
-from sentry_sdk.integrations.logging import LoggingIntegration
 from rdq_runner import Handlers
 from rdq_runner.sentry import RdqIntegration
 from rdq_runner.testing import Sandbox
-from sentry_handlers import introduce, work, work_async
+from sentry_handlers import introduce, tell, work, work_async
+
+printing = threading.Lock()
 
 class Local(sentry_sdk.transport.Transport):
     def capture_envelope(self, envelope):
         if event := envelope.get_event():
-            print(json.dumps(event | {"envelope": envelope.headers}), flush=True)
+            with printing:
+                print(json.dumps(event | {"envelope": envelope.headers}), flush=True)
 
 sentry_sdk.init(
     "http://key@localhost/1", transport=Local, auto_enabling_integrations=False,
     attach_stacktrace=True,
-    integrations=[RdqIntegration(), LoggingIntegration(event_level=logging.ERROR)],
+    integrations=[RdqIntegration()],
 )
 sentry_sdk.set_tag("region", "eu")
 handlers = Handlers()
@@ -41,6 +43,7 @@ handlers.handler("child", isolation="process", concurrency=1)(work)
 handlers.handler("transaction", transactional=True, concurrency=1)(work)
 handlers.handler("async-transaction", transactional=True, concurrency=1)(work_async)
 handlers.handler("slow", timeout=0.01)(lambda task: task.cancellation.wait())
+handlers.handler("telling")(tell)
 handlers.handler("good")(introduce)
 handlers.after(lambda task, report: task.handler == "good" and 1 / 0)
 
@@ -74,7 +77,12 @@ def test_each_death_is_one_event_with_its_own_context_and_no_secret(rdq, tmp_pat
     logged = [event["fingerprint"] for event in events if "logger" in event]
     assert logged == [["rdq", "hook failed after the report"]] * 2
 
-    deaths = [event for event in events if "logger" not in event]
+    messages = [event["threads"]["values"][0] for event in events if "message" in event]
+    assert [each["stacktrace"]["frames"][-1]["function"] for each in messages] == ["say"] * 4
+
+    deaths = [event for event in events if "rdq.dead_reason" in event.get("tags", {})]
+    captured = [event for event in events if event.get("tags", {}).get("by") == "handler"]
+    assert len(events) == len(logged + messages + deaths + captured)
     assert sorted(event["transaction"] for event in deaths) == sorted([*KINDS, "slow"] * 2)
     handlers = {str(task.id): task.handler for task in rdq.submitted()}
     for event in deaths:
