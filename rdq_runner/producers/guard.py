@@ -147,7 +147,7 @@ def guarded(
     The function must be idempotent, like a handler. A task is submitted without further calls after
     a `Permanent` failure, and after one whose ``retry_after`` is longer than two seconds. The task
     records the last failure, as AMBIGUOUS if an earlier call may have had its effect. A `Snooze`
-    ends the calls too.
+    ends the calls too, and delays the task, which still records a failure before it.
 
     It also calls again after an AMBIGUOUS failure, whatever the queue's ``ambiguous_attempts``, and
     it passes the same objects again. Use ``attempts=1`` or `guard` for work that must not be
@@ -181,16 +181,17 @@ def guarded(
         def call(*args: P.args, **kwargs: P.kwargs) -> R | Handed:
             submission = _submission(queue, handler, task(*args, **kwargs))
             retries = _Retries(attempts, delay)
+            failure: Failure | None = None
             while True:
                 try:
                     return function(*args, **kwargs)
                 except Exception as error:
                     if submission.belongs_to_attempt():
                         raise
-                    failure = retries.weighed(_described(error, http_errors))
+                    earlier, failure = failure, retries.weighed(_described(error, http_errors))
                     pause = None if snooze_in(error) else retries.pause_after(failure)
                     if pause is None:
-                        handed = submit_failed(connection, submission, error, failure)
+                        handed = submit_failed(connection, submission, error, failure, earlier)
                         if reraise or not handed:
                             raise
                         return in_place_of_result(handed, handler)
@@ -227,16 +228,19 @@ def guarded_async(
         async def call(*args: P.args, **kwargs: P.kwargs) -> R | Handed:
             submission = _submission(queue, handler, task(*args, **kwargs))
             retries = _Retries(attempts, delay)
+            failure: Failure | None = None
             while True:
                 try:
                     return await function(*args, **kwargs)
                 except Exception as error:
                     if submission.belongs_to_attempt():
                         raise
-                    failure = retries.weighed(_described(error, http_errors))
+                    earlier, failure = failure, retries.weighed(_described(error, http_errors))
                     pause = None if snooze_in(error) else retries.pause_after(failure)
                     if pause is None:
-                        handed = await submit_failed_async(connection, submission, error, failure)
+                        handed = await submit_failed_async(
+                            connection, submission, error, failure, earlier
+                        )
                         if reraise or not handed:
                             raise
                         return in_place_of_result(handed, handler)
@@ -294,21 +298,38 @@ def _submission(queue: str, handler: str, call: NewCall) -> GuardedWork:
 
 
 def submit_failed(
-    connection: object, submission: GuardedWork, error: Exception, failure: Failure
+    connection: object,
+    submission: GuardedWork,
+    error: Exception,
+    failure: Failure,
+    earlier: Failure | None = None,
 ) -> Handed | None:
-    """Submit failed work; return None if the caller must raise its error instead."""
+    """Submit failed work; return None if the caller must raise its error instead.
+
+    :param earlier: the failure of the call before, which is recorded if `error` is a snooze.
+    """
+    if snoozed := snooze_in(error):
+        submission.postpone(snoozed)
+    recorded = earlier if snoozed else failure
     with _explained():
-        task_id = submission.hand_over(connection, snooze_in(error) or failure)
-    return _logged(submission, failure, Handed(task_id, error)) if task_id else None
+        task_id = submission.hand_over(connection, recorded)
+    return _logged(submission, recorded, Handed(task_id, error)) if task_id else None
 
 
 async def submit_failed_async(
-    connection: object, submission: GuardedWork, error: Exception, failure: Failure
+    connection: object,
+    submission: GuardedWork,
+    error: Exception,
+    failure: Failure,
+    earlier: Failure | None = None,
 ) -> Handed | None:
     """Submit failed work like `submit_failed`, on an asynchronous connection."""
+    if snoozed := snooze_in(error):
+        submission.postpone(snoozed)
+    recorded = earlier if snoozed else failure
     with _explained():
-        task_id = await submission.hand_over_async(connection, snooze_in(error) or failure)
-    return _logged(submission, failure, Handed(task_id, error)) if task_id else None
+        task_id = await submission.hand_over_async(connection, recorded)
+    return _logged(submission, recorded, Handed(task_id, error)) if task_id else None
 
 
 @contextmanager
@@ -332,8 +353,8 @@ def _explained() -> Iterator[None]:
         raise
 
 
-def _logged(submission: GuardedWork, failure: Failure, handed: Handed) -> Handed:
-    if snooze_in(handed.error):
+def _logged(submission: GuardedWork, failure: Failure | None, handed: Handed) -> Handed:
+    if failure is None:
         route = {"queue": submission.queue, "handler": submission.handler}
         log(logging.INFO, "snooze handed over", task=handed.task_id, **route)
         return handed

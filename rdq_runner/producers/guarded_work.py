@@ -13,11 +13,17 @@ The guards of the SDKs have the same rules and the same header.
 import json
 import logging
 import re
-from datetime import UTC, datetime, timedelta
 from typing import Final
 from uuid import UUID
 
-from rdq_runner.producers.submit import Payload, Submission, TaskOptions, as_text
+from rdq_runner.producers.submit import (
+    SNOOZED,
+    Payload,
+    Submission,
+    TaskOptions,
+    as_text,
+    end_of_snooze,
+)
 from rdq_runner.tasks.names import check_name
 from rdq_runner.tasks.outcomes import Failure, Snoozed
 from rdq_runner.tasks.running import current_task, is_child_of_runner, possible_tasks
@@ -59,31 +65,28 @@ class GuardedWork(Submission):
         route = "/".join((self.queue, self.handler))  # formatting would give an enum's name
         return route in _handed_by(current_task()) or any(map(self._is_work_of, possible_tasks()))
 
-    def hand_over(self, connection: object, ending: Failure | Snoozed) -> UUID | None:
+    def postpone(self, snoozed: Snoozed) -> None:
+        """Let the task wait for the end of a snooze. It can then be handed over without failure."""
+        self._parameters["run_at"] = end_of_snooze(self._fields, snoozed)
+
+    def hand_over(self, connection: object, failure: Failure | None) -> UUID | None:
         """Submit the task and return its id; None if the caller must raise its error."""
-        self._prepare(ending)
+        self._prepare(failure)
         return _unless_running(possible_tasks(), self._send(connection))
 
-    async def hand_over_async(self, connection: object, ending: Failure | Snoozed) -> UUID | None:
+    async def hand_over_async(self, connection: object, failure: Failure | None) -> UUID | None:
         """Submit the task like `hand_over`, on an asynchronous connection."""
-        self._prepare(ending)
+        self._prepare(failure)
         return _unless_running(possible_tasks(), await self._send_async(connection))
 
-    def _prepare(self, ending: Failure | Snoozed) -> None:
+    def _prepare(self, failure: Failure | None) -> None:
         self._pool_seconds = POOL_SECONDS
         where = "anywhere" if is_child_of_runner() else True
-        if isinstance(ending, Snoozed):
-            self._postpone(datetime.now(UTC) + timedelta(seconds=ending.delay))
-        error = ending.document() if isinstance(ending, Failure) else {"class": "SNOOZED"}
+        error = failure.document() if failure else SNOOZED
         self._parameters["error"] = json.dumps({**error, "unless_running": where})
         if task := current_task():
             routes = " ".join([*_handed_by(task), f"{task.queue}/{task.handler}"])
             self._fields["headers"] = {**(self._fields["headers"] or {}), HANDED_BY: routes}
-
-    def _postpone(self, until: datetime) -> None:
-        if run_at := self._fields["run_at"]:
-            until = max(until, datetime.fromisoformat(run_at))
-        self._parameters["run_at"] = until.isoformat()
 
     def _is_work_of(self, task: Task) -> bool:
         is_same_place = self.queue == task.queue and self._fields["lane"] in (None, task.lane)

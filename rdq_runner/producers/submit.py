@@ -27,7 +27,7 @@ from rdq_runner.producers.outages import FailedCall
 from rdq_runner.producers.statements import Rows, Statement
 from rdq_runner.tasks import payload_types, unset_fields
 from rdq_runner.tasks.batches import stacks_once
-from rdq_runner.tasks.outcomes import describe
+from rdq_runner.tasks.outcomes import Snoozed, describe, snooze_in
 from rdq_runner.text import storable
 
 
@@ -46,6 +46,8 @@ Name = str | int | UUID
 """Text, or an id that stands for its text: ``7`` and ``"7"`` are the same lane or key."""
 
 JSON: Final = "application/json"
+SNOOZED: Final = {"class": "SNOOZED"}
+"""The `error` of a call that has not failed, but only has to wait."""
 _LONGEST_DELAY_DAYS: Final = 36_500
 # The database takes 16 KiB, and tracing and a guard may still add to them.
 _MOST_HEADER_BYTES: Final = 15 * 1024
@@ -67,7 +69,7 @@ class TaskOptions(TypedDict, total=False):
       ``on_version_mismatch`` decides whether another version may run it.
     - `error`: the failure because of which the application submits the task: an exception, or an
       object as ``rdq.submit`` takes it. It becomes attempt 1 in the history, but does not count
-      against `max_attempts`.
+      against `max_attempts`. A `Snooze` is no failure, and only delays the task.
     - `task_id`: your own id. A second submit with the same id and queue changes nothing and returns
       the id, so you can repeat a submit if you do not know whether it was committed. With another
       handler or payload, the database refuses it (RD011).
@@ -283,7 +285,7 @@ def _items(tasks: Iterable[NewTask]) -> list[dict[str, Any]]:
         except (TypeError, ValueError) as error:
             kind = TypeError if isinstance(error, TypeError) else ValueError
             raise kind(f"tasks[{index}]: {error}") from error
-        if item["error"]:
+        if item["error"] and item["error"] is not SNOOZED:
             first = by_content.setdefault(repr(item["error"]), index + 1)
             # A generator could change the error, or reuse its id, before the next task.
             if type(tasks) in (list, tuple) and type(task) is dict:
@@ -311,7 +313,9 @@ def _many(connection: object, queue: str, items: list[dict[str, Any]]) -> Statem
     call = FailedCall() if is_source(connection) and any(i["error"] for i in items) else None
     if call:
         _give_ids(items)
-    for item, error in zip(items, stacks_once(item["error"] for item in items), strict=True):
+    # rdq.submit_many does not take that class, and run_at says all.
+    errors = (None if item["error"] is SNOOZED else item["error"] for item in items)
+    for item, error in zip(items, stacks_once(errors), strict=True):
         item["error"] = error
         item["payload_base64"] = b64encode(item.pop("payload")).decode()
     written = [{name: value for name, value in i.items() if value is not None} for i in items]
@@ -351,7 +355,7 @@ def _fields(
     content, natural_type = encoded(payload, models)
     if models:
         headers = with_unset(headers, unset_fields.header_of(payload, content))
-    return {
+    fields = {
         "handler": as_text("handler", handler),
         "payload": content,
         "content_type": natural_type if content_type is None else content_type,
@@ -365,6 +369,19 @@ def _fields(
         "task_id": None if task_id is None else str(task_id),
         "lane": as_text("lane", lane),
     }
+    if isinstance(error, BaseException) and (snoozed := snooze_in(error)):
+        fields.update(error=SNOOZED, run_at=end_of_snooze(fields, snoozed))
+    return fields
+
+
+def end_of_snooze(fields: Mapping[str, Any], snoozed: Snoozed) -> str:
+    """Return the ``run_at`` of a call that has snoozed. One after the deadline would be refused."""
+    until = datetime.now(UTC) + timedelta(seconds=snoozed.delay)
+    if run_at := fields["run_at"]:
+        until = max(until, datetime.fromisoformat(run_at))
+    if give_up_at := fields["give_up_at"]:
+        until = min(until, datetime.fromisoformat(give_up_at))
+    return until.isoformat()
 
 
 def with_unset(headers: Mapping[str, Name] | None, unset: str | None) -> dict[str, str] | None:

@@ -164,6 +164,7 @@ class Snooze(Exception):
     of a plain function, it stores a delayed task without a failure.
 
     Of an exception group of snoozes, the longest counts. Beside any error, the attempt fails.
+    Like `Permanent`, it does not count behind ``raise … from``.
 
     :param delay: in seconds or as a timedelta. A negative one counts as zero.
     :param reason: what the task waits for; recorded with the attempt, up to 4 KiB.
@@ -301,6 +302,8 @@ def snooze_in(error: BaseException) -> Snoozed | None:
     """Return the snooze that an exception asks for; None if it is or contains anything else."""
     if not issubclass(type(error), (Snooze, BaseExceptionGroup)):
         return None
+    if issubclass(type(error), HandlerError):  # as in `classify`, a group's own class comes first
+        return None
     asked = [_or(None, _snoozed, leaf) for leaf in leaves(error)]
     return max(filter(None, asked), key=lambda each: each.delay) if all(asked) else None
 
@@ -384,7 +387,7 @@ def _hints(error: BaseException) -> Json:
     found: list[Json] = []
     related = [error]
     for each in related:
-        if issubclass(type(each), HandlerError):
+        if issubclass(type(each), (HandlerError, Snooze)):
             continue
         names = () if each is error else (type_name(type(each)),)
         if (hint := hints.of(each, *names)) and hint not in found:

@@ -8,6 +8,7 @@ from pathlib import Path
 from celery import Celery, Task, chord, group, shared_task, signals
 
 import rdq_brokers.celery
+import rdq_runner
 
 FOLDER = Path(os.environ["SHOP"])
 app = Celery("shop", task_cls=os.environ.get("SHOP_BASE"), broker=os.environ["SHOP_BROKER"])
@@ -80,6 +81,13 @@ def wait():
     note("waits")
     while not (FOLDER / "go").exists():
         time.sleep(0.05)
+
+
+@app.task(name="shop.snooze")
+def snooze(order):
+    if not (FOLDER / "paid").exists():
+        raise rdq_runner.Snooze(3600, "not paid")
+    return order
 
 
 class PartnerError(Exception):

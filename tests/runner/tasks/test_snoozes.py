@@ -8,7 +8,18 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from prometheus_client import CollectorRegistry
 
-from rdq_runner import Handlers, Snooze, Transient, guard, guarded, guarded_async, submit
+from rdq_runner import (
+    Ambiguous,
+    Handlers,
+    Permanent,
+    Snooze,
+    Transient,
+    guard,
+    guarded,
+    guarded_async,
+    submit,
+    submit_many,
+)
 from rdq_runner.tasks.attempts import outcome_of
 from rdq_runner.tasks.outcomes import Snoozed
 from rdq_runner.testing import Sandbox, make_task
@@ -121,3 +132,57 @@ def test_a_guard_in_a_child_leaves_the_snooze_to_the_running_task(db, queue, mon
     monkeypatch.setenv("_RDQ_RUNNER_PID", "0")
     with pytest.raises(Snooze), guard(db, "q", "wait", "", task_id=task_id):
         raise Snooze(1)
+
+
+def test_a_snooze_counts_where_permanent_does_and_the_outermost_mark_wins(handlers):
+    class Hopeless(ExceptionGroup, Permanent):
+        pass
+
+    def outcome(error, cause=None):
+        error.__cause__ = cause
+        return outcome_of(error, handlers.registration("plain"), make_task(""))
+
+    handlers.handler("plain")(lambda task: None)
+    for mark in (Snooze(1), Permanent()):
+        assert outcome(RuntimeError(), mark).error_class is None
+    assert outcome(Snooze(1), Permanent()) == Snoozed(1)
+    assert outcome(Permanent(), Snooze(1)).error_class == "PERMANENT"
+    assert outcome(Hopeless("", [Snooze(1)])).error_class == "PERMANENT"
+
+
+def test_a_submit_whose_error_is_a_snooze_stores_a_delay_and_no_failure(db, queue):
+    now, snooze = datetime.now(UTC), Snooze(HOUR)
+    task = {"handler": "wait", "payload": "", "error": snooze}
+    tasks = [task, task | {"delay": 2 * HOUR}, task | {"give_up_at": now + HOUR / 2}]
+    for ids in ([submit(db, "q", **each) for each in tasks], submit_many(db, "q", tasks)):
+        for task_id, delay in zip(ids, (HOUR, 2 * HOUR, HOUR / 2), strict=True):
+            assert queue.history(task_id) == []
+            assert now <= queue.task(task_id).next_attempt_at - delay <= datetime.now(UTC)
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_snooze_does_not_hide_the_failure_of_an_earlier_call(database, db, queue, is_async):
+    def call(*errors, **options):
+        endings = iter([*errors, Snooze(HOUR)])
+
+        def work():
+            raise next(endings)
+
+        async def work_async():
+            work()
+
+        settings = {"task": lambda: {"payload": "", **options}, "attempts": 9, "delay": 0}
+        if is_async:
+            handed = asyncio.run(guarded_async(database, "q", "wait", **settings)(work_async)())
+        else:
+            handed = guarded(db, "q", "wait", **settings)(work)()
+        [attempt] = queue.history(handed.task_id)
+        assert (attempt.message, attempt.error_class) == (str(errors[-1]), "AMBIGUOUS")
+        return queue.task(handed.task_id)
+
+    now = datetime.now(UTC)
+    assert call(Ambiguous("sent"), Transient("busy")).next_attempt_at >= now + HOUR
+    call(Ambiguous("sent"), give_up_at=now + HOUR / 2)
+    assert call(Ambiguous("sent"), give_up_at=now).dead_reason == "DEADLINE"
+    db.execute("""select rdq.alter_queue('q', '{"ambiguous_attempts": 1}')""")
+    assert call(Ambiguous("sent")).status == "DEAD"
