@@ -68,7 +68,7 @@ def _run(handler: _Handler, task: Task) -> object:
     result, call = _start(handler, task)
     update(result, _return_value=(value := call()))
     if value is not None and handler.backend(task).supports_get_result:
-        handler.values.save(task, value)
+        handler.values.keep(task, value)
     return value  # the runner refuses work that was only returned, such as a generator
 
 
@@ -76,7 +76,7 @@ async def _run_async(handler: _Handler, task: Task) -> None:
     result, call = await sync_to_async(_start)(handler, task)
     update(result, _return_value=(value := await call()))
     if value is not None and handler.backend(task).supports_get_result:
-        await sync_to_async(handler.values.save)(task, value)
+        handler.values.keep(task, value)
 
 
 def _start(handler: _Handler, task: Task) -> tuple[Any, Callable[[], Any]]:

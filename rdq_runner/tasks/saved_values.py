@@ -8,6 +8,8 @@ import asyncio
 import json
 import os
 from abc import ABC, abstractmethod
+from collections.abc import Callable
+from dataclasses import dataclass
 from functools import cached_property
 from typing import Final, NoReturn
 
@@ -19,6 +21,22 @@ from rdq_runner.text import storable
 MOST_BYTES: Final = 64 * 1024
 MOST_DEPTH: Final = 64
 
+# The SQLSTATEs with which a save is refused.
+LOST_CLAIM: Final = "RD004"
+BAD_VALUE: Final = ("RD002", "RD006")
+
+
+@dataclass(frozen=True, repr=False)
+class Result:
+    """A return value as JSON, or the `problem` with it.
+
+    :param on_refusal: called if the database takes neither, as after a revoke.
+    """
+
+    text: str | None
+    problem: str | None
+    on_refusal: Callable[[], object]
+
 
 class ClaimLost(Cancelled):
     """The database has refused a call, because the attempt no longer holds its task."""
@@ -26,6 +44,9 @@ class ClaimLost(Cancelled):
 
 class Store(ABC):
     """Where one attempt keeps its values. They travel as the text of JSON."""
+
+    result: Result | None = None
+    """What the runner has yet to save, if the attempt succeeds."""
 
     @abstractmethod
     def call(self, function: SavedValueCall, *arguments: str | None) -> str | None:

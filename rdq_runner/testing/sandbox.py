@@ -27,6 +27,7 @@ from rdq_runner.tasks.deploys import fail_if_edited
 from rdq_runner.tasks.leases import Lease, Leases, ids_and_tokens
 from rdq_runner.tasks.outcomes import Failure, Release, Snoozed, Success
 from rdq_runner.tasks.reports import call_hooks
+from rdq_runner.tasks.results import save_result, unsaved_result
 from rdq_runner.tasks.snoozes import report_snoozes
 from rdq_runner.tasks.task import Task
 from rdq_runner.testing import statements
@@ -216,6 +217,8 @@ class Sandbox:
         ids, tokens = ids_and_tokens([lease])
         results = []
         fail_if_edited(self._rdq, lease)
+        if returned := unsaved_result(lease):
+            save_result(self._rdq, lease, returned)
         match lease.outcome:
             case Success():
                 results = self._rdq.report(ids, tokens, [None])

@@ -29,6 +29,7 @@ from rdq_runner.tasks.batches import stacks_once
 from rdq_runner.tasks.deploys import fail_if_edited
 from rdq_runner.tasks.leases import Lease, Leases, ids_and_tokens
 from rdq_runner.tasks.outcomes import Committed, Failure, Release, Snoozed, Success
+from rdq_runner.tasks.results import save_result, unsaved_result
 from rdq_runner.tasks.snoozes import report_snoozes
 from rdq_runner.text.logs import log, log_each
 from rdq_runner.text.storable import Json
@@ -163,6 +164,10 @@ class Reports(Loop):
                 releases.setdefault(lease.outcome, []).append(lease)
             elif isinstance(lease.outcome, Snoozed):
                 snoozed.append(lease)
+            elif result := unsaved_result(lease):
+                with self._separating([lease]):
+                    save_result(rdq, lease, result)
+                    attempts.append(lease)
             elif lease.is_resent and isinstance(lease.outcome, Success):
                 with self._separating([lease]):
                     if not self._complete_resent(rdq, lease):

@@ -3,7 +3,9 @@
 import json
 import logging
 import os
+import threading
 import unittest
+from contextlib import contextmanager
 from datetime import timedelta
 from importlib import import_module
 from uuid import uuid4
@@ -17,7 +19,7 @@ from pytest import raises  # noqa: PT013
 from sentry_sdk.integrations.django import DjangoIntegration
 from sentry_sdk.integrations.logging import LoggingIntegration
 
-from rdq_runner import Handlers, Snooze
+from rdq_runner import Handlers, Runner, Snooze
 from rdq_runner.django import dsn, register_tasks
 from rdq_runner.sentry import RdqIntegration
 from rdq_runner.testing import Sandbox
@@ -37,6 +39,8 @@ def play(context, *steps, value=None):
             raise Snooze(60)
         case "cancel":
             connection.cursor().execute("select rdq.cancel(%s::uuid)", [context.task_result.id])
+        case "sql":
+            Cases.rdq.connection.execute(value)
         case "look":
             own = play.get_result(context.task_result.id)
             return own.status, own.attempts, own.started_at < own.last_attempted_at
@@ -145,6 +149,34 @@ class Cases(unittest.TestCase):
         self.rdq.connection.execute("alter function rdq.missing rename to save_result")
         assert "save_result" in result.errors[0].traceback
         assert self.attempt(result).return_value == 1
+
+    def test_a_save_that_is_refused_after_the_work_repeats_nothing_and_halts_the_next(self):
+        with self.assertLogs("rdq_runner", "ERROR") as logs:
+            hide = "alter function rdq.save_result rename to missing"
+            done = self.attempt(play.enqueue("sql", value=hide))
+            later = self.attempt(play.enqueue("cancel", "return", value=1))
+            self.rdq.connection.execute("alter function rdq.missing rename to save_result")
+            assert (done.status, done.attempts) == ("SUCCESSFUL", 1)
+        assert done.id in logs.output[0]
+        assert self.attempt(later).return_value == 1
+
+    def test_a_save_that_waits_is_no_part_of_the_attempt(self):
+        returned, handlers = threading.Event(), Handlers()
+
+        @handlers.around
+        @contextmanager
+        def note_return(task):
+            yield
+            returned.set()
+
+        lock = "begin; lock rdq.saved_value in share mode"
+        result = play.enqueue("sql", value=lock)
+        with Runner(dsn(), queues=["default"], handlers=register_tasks(handlers)):
+            has_returned = returned.wait(60)
+            self.rdq.connection.execute("rollback")
+        result.refresh()
+        assert has_returned, "a timeout or a shutdown would have repeated the work"
+        assert (result.return_value, result.attempts) == (lock, 1)
 
     def test_sentry_hears_once_of_a_death_although_django_logs_it(self):
         events, secret = [], uuid4().hex
