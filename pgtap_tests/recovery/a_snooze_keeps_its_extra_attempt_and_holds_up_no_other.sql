@@ -75,25 +75,26 @@ select rdq.withdraw('q', 'k'), rdq.snooze(:'id', :'token', '0');
 select is((select reason from rdq.dead), 'CANCELLED', 'a probe that was withdrawn while it ran is cancelled');
 
 rollback to empty;
-select pg_temp.down(), pg_temp.lose('a', 30), pg_temp.up(), pg_temp.snooze_after('1 minute', '1 day'), pg_temp.tick();
+select pg_temp.down(), pg_temp.lose('a', 120), pg_temp.up(), pg_temp.snooze_after('1 minute', '1 day'), pg_temp.tick();
 select is(pg_temp.snooze_after('1 minute', '1 second'), '1 PENDING', 'another probe goes while the first snoozes');
 select pg_temp.tick(), clock.skip('2 seconds'), pg_temp.work();
 select is(
-  array(select pg_temp.snooze_after('0', '1 day') from generate_series(1, 3)), '{10 PENDING,0,0}',
-  'its late success starts a run, in whose window a snooze keeps its place'
+  array(select pg_temp.snooze_after('0', '1 day') from generate_series(1, 11)),
+  array_fill('10 PENDING'::text, '{10}') || '0'::text,
+  'its late success starts a run, in whose window snoozes free their places until a hundred are out'
 );
 savepoint sent;
 select rdq.cancel_run(run_id) from rdq.runs;
 select pg_temp.tick();
-select is(pg_temp.letters(), 29::bigint, 'to cancel the run puts them back');
+select is(pg_temp.letters(), 119::bigint, 'to cancel the run puts them back');
 rollback to sent;
 select pg_temp.live('61 minutes');
-select alike(concat_ws(' ', s.state, s.undecided, s.state_reason), 'CANCELLED 10 %snoozed%', 'it waits only an hour')
+select alike(concat_ws(' ', s.state, s.undecided, s.state_reason), 'CANCELLED 100 %snoozed%', 'it waits only an hour')
 from rdq.runs r, rdq.run_status(r.run_id) s;
-select is(pg_temp.recovering(), 'a RESTING 29', 'the incident does not wait for them');
+select is(pg_temp.recovering(), 'a RESTING 119', 'the incident does not wait for them');
 select is(count(*), 18::bigint, 'and they are not first in its line') from rdq.recovery_task where due_at = '-infinity';
 select is(pg_temp.live('1 minute', 2), 18, 'so the others arrive before them');
-select is(pg_temp.live('1 day') || pg_temp.recovering(), '11', 'and all in the end');
+select is(pg_temp.live('1 day') || pg_temp.recovering(), '101', 'and all in the end');
 
 rollback to empty;
 select pg_temp.down(), pg_temp.lose('a', 11), pg_temp.up(), clock.skip('1 minute'), pg_temp.tick(), pg_temp.work();

@@ -8,8 +8,8 @@
 -- Slow start earns its speed, as a connection does in TCP: an unfixed bug meets ten tasks, and a good fix doubles the speed with
 -- every round trip. In a broker's source a success takes minutes, so each allows ten more. Only released calls ask for a trial.
 --
--- A task that snoozes has proved nothing, and may still fail. So it stays out: a trial waits for it, and a slow start
--- goes on with the successes of the others.
+-- A task that snoozes has proved nothing, and may still fail, so a trial waits for it. A slow start sends another in its
+-- place, or ten long waits would hold up all the rest. _places_of_snoozes() limits what a bug behind a snooze can meet.
 --
 -- A resume begins a new round, which has earned nothing yet. A slow start sends new first tasks, then the rest, and last what was
 -- failing or dead, so that a few hopeless tasks cannot halt every round. Where an order is kept, those have to come first.
@@ -60,6 +60,36 @@ create or replace function rdq._window_size(run rdq.run) returns bigint
 language sql immutable
 return case when not run.is_open then run.window_first + coalesce(run.window_growth, 0) * run.round_succeeded end;
 
+-- Counts the places in a slow start's window that are free while their tasks snooze.
+create or replace function rdq._places_of_snoozes(run rdq.run) returns bigint
+language plpgsql
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  -- Beyond so many tasks out, only successes make room.
+  most_out constant integer := 100;
+  moment constant timestamptz := clock_timestamp();
+begin
+  if run.window_growth is null or (rdq._window_size(run) < most_out) is not true then
+    return 0;
+  end if;
+  -- Reads redriven_undecided. The tasks of earlier rounds have no place in this one.
+  return (
+    select least(count(*), most_out - rdq._window_size(run))
+    from (
+      select o as sent from rdq.redriven o
+      where o.redrive_id = run.run_id and o.outcome is null and (o.sent_at < run.round_began_at) is not true
+      limit most_out
+    ) o
+    cross join lateral (select d.due_at from rdq.due d where d.task_id = (o.sent).task_id limit 1) d
+    where case when d.due_at > moment then rdq._has_snoozed(o.sent) end
+  );
+end
+$$;
+
 -- Returns how many tasks a run may take now, and what limits that; null if only max_tasks does. held is that of _pressure().
 create or replace function rdq._room_in(run rdq.run, held bigint, max_tasks integer, out tasks bigint, out limit_by text)
 language plpgsql
@@ -74,6 +104,7 @@ begin
     limit_by := 'window';
     return;
   end if;
+  held := held + rdq._places_of_snoozes(run);
   select greatest(l.tasks, 0), l.code into tasks, limit_by
   from (
     values

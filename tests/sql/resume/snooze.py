@@ -258,18 +258,19 @@ def the_end_of_an_outage_does_not_cut_it_short(q: SimulatedQueue) -> None:
 
 
 @row.meets(Feature.SLOW_START)
-def it_keeps_its_place_and_neither_earns_another_nor_halts_the_run(q: SimulatedQueue) -> None:
+def it_frees_its_place_and_neither_earns_another_nor_halts_the_run(q: SimulatedQueue) -> None:
     names = q.lose(2 * SLOW_START + 2, "PERMANENT")
     run_id = q.redrive_all()
-    for name in q.claim():
-        q.snooze(name, HOUR)
-    q.wait(MINUTE)
-    assert q.claim() == []
+    for size in (SLOW_START, SLOW_START, 2):
+        out = q.claim()
+        assert len(out) == size
+        for name in out:
+            q.snooze(name, HOUR)
+        q.wait(MINUTE)
     run = q.one("run_status", run_id)
-    assert (run.succeeded, run.died, run.retrying, run.undecided) == (0, 0, 0, SLOW_START)
-    assert f"{SLOW_START} of them snooze" in run.state_reason
+    assert (run.succeeded, run.died, run.retrying, run.undecided) == (0, 0, 0, len(names))
     q.wait(HOUR)
-    assert sorted(q.work(q.complete, pauses=2)) == names
+    assert q.work(q.complete, pauses=1) == names
     run = q.one("run_status", run_id)
     assert (run.state, run.succeeded) == ("DONE", len(names))
 
@@ -281,12 +282,11 @@ def deaths_that_follow_it_still_halt_the_run(q: SimulatedQueue) -> None:
     for name in (first := q.claim()):
         q.snooze(name, MINUTE)
     q.wait(MINUTE)
-    assert set(first) == set(q.claim())
+    assert set(first) <= set(q.claim())
     for name in first:
         q.fail(name, "PERMANENT")
     q.wait(MINUTE)
-    run = q.one("run_status", run_id)
-    assert (run.state, run.done) == ("HALTED", SLOW_START)
+    assert q.one("run_status", run_id).state == "HALTED"
 
 
 @row.meets(Feature.EDITS)

@@ -9,6 +9,7 @@ import pytest
 from tests.admin.cli.conftest import Rdq
 from tests.conftest import Connection
 from tests.support.dead_letters import BAD_GATEWAY, Dead
+from tests.support.waiting import wait_until
 
 
 @pytest.mark.parametrize(
@@ -165,11 +166,16 @@ def test_only_a_run_that_a_person_has_cancelled_reads_so(
 def test_a_run_that_has_waited_for_snoozes_blames_no_outage(
     rdq: Rdq, dead: Dead, db: Connection
 ) -> None:
-    dead.outage(20)
+    dead.outage(110)
     dead.probe(succeed=True)
-    db.execute(
-        "select rdq.snooze(task_id, claim_token, '1 day') from rdq.claim('{payments}', 'w', 20)"
-    )
-    [(run_id,)] = db.execute("update rdq.run set sent_at = now() - interval '2 h' returning run_id")
-    dead.tick()
+    snooze = "select rdq.snooze(task_id, claim_token, '1 day') from rdq.claim(null, 'w', 100)"
+    age = "update rdq.run set sent_at = now() - interval '2 hours' where state = 'RUNNING'"
+
+    def has_ended() -> bool:
+        db.execute(snooze)
+        dead.tick()
+        return not db.execute(age).rowcount
+
+    wait_until(has_ended)
+    [(run_id,)] = db.execute("select run_id from rdq.run")
     assert "tasks that have snoozed, so this run" in rdq("runs", "show", run_id).output

@@ -1,7 +1,7 @@
 begin isolation level read committed;
 \ir ../../helpers/common.psql
 \ir ../../helpers/canary.psql
-select plan(19);
+select plan(20);
 
 -- Lets up to so many due tasks snooze and ticks. Returns how many the run has sent by then.
 create function pg_temp.sent_after_snoozes(tasks integer) returns bigint
@@ -14,23 +14,27 @@ end;
 
 select pg_temp.die(60);
 savepoint dead;
+select pg_temp.die(60);
+select pg_temp.start_slowly() as run \gset
+select is(
+  array(select pg_temp.sent_after_snoozes(10) from generate_series(1, 11)), '{20,30,40,50,60,70,80,90,100,100,100}',
+  'each snooze lets one other task go, until a hundred are out'
+);
+select alike(state_reason, '%to succeed; 100 of them snooze, and the next is due at % UTC', 'the run says so')
+from rdq.run_status(:'run');
+select clock.skip('10 minutes'), pg_temp.work(120, 'E');
+select alike(pg_temp.ticked(:'run'), 'HALTED: 100 of 100 tried%', 'so a bug behind a snooze does not meet all');
+
+rollback to dead;
 select pg_temp.start_slowly() as run \gset
 savepoint started;
-select is(
-  array(select pg_temp.sent_after_snoozes(10) from generate_series(1, 6)), '{10,10,10,10,10,10}',
-  'snoozes let no other task go'
-);
-select alike(state_reason, '%to succeed; 10 of them snooze, and the next is due at % UTC', 'the run says so')
-from rdq.run_status(:'run');
-select clock.skip('10 minutes'), pg_temp.work(60, 'E');
-select alike(pg_temp.ticked(:'run'), 'HALTED: 10 of 10 tried%', 'so a bug behind a snooze meets ten tasks');
-
-rollback to started;
-select pg_temp.sent_after_snoozes(10), rdq.pause_run(:'run'), rdq.resume_run(:'run');
-select is(pg_temp.sent_after_snoozes(0), 20::bigint, 'a resume tries ten others');
+select pg_temp.sent_after_snoozes(4);
+select is(pg_temp.sent_after_snoozes(0), 14::bigint, 'a place is freed once');
+select rdq.pause_run(:'run'), rdq.resume_run(:'run'), pg_temp.sent_after_snoozes(10);
+select is(pg_temp.sent_after_snoozes(0), 24::bigint, 'and not in a later round, which tries ten others');
 select pg_temp.work(10, 'E');
 select alike(pg_temp.ticked(:'run'), 'HALTED: 10 of 10 tried%', 'snoozes do not dilute failures');
-select is(reverted, 20::bigint, 'a revert takes them back') from rdq.revert_run(:'run');
+select is(reverted, 24::bigint, 'a revert takes them back') from rdq.revert_run(:'run');
 
 rollback to started;
 select pg_temp.work(10, 'E'), clock.skip('10 minutes'), pg_temp.sent_after_snoozes(10);
@@ -40,9 +44,9 @@ select rdq.tick(), pg_temp.work(60, null) from generate_series(1, 6);
 select is(succeeded, 50::bigint, 'a resume ends no snooze, although a failure came before it') from rdq.runs;
 
 rollback to started;
-select pg_temp.sent_after_snoozes(9);
+select pg_temp.sent_after_snoozes(10);
 select pg_temp.work(60, null), rdq.tick() from generate_series(1, 7);
-select is((state, succeeded)::text, '(DONE,51)', 'one success among nine snoozes gets the run through') from rdq.runs;
+select is((state, succeeded)::text, '(DONE,50)', 'ten snoozes hold up no other task') from rdq.runs;
 
 rollback to dead;
 select run_id as run
