@@ -1,4 +1,4 @@
-"""Takes the checkpoints and results of running handlers to the database.
+"""Takes the checkpoints of running handlers to the database.
 
 A call is one statement in autocommit, on a small pool of sessions that nothing else uses. So it
 delays no heartbeat, claim or report. A session connects only when all others are busy, and an
@@ -27,15 +27,12 @@ from rdq_runner.database.functions import SavedValueCall
 from rdq_runner.database.rows import Claim
 from rdq_runner.database.sessions import Database, Session, is_outage
 from rdq_runner.tasks.outcomes import Cancelled, CheckpointRefused, Transient
-from rdq_runner.tasks.saved_values import ClaimLost, Store, refuse_fork
+from rdq_runner.tasks.saved_values import BAD_VALUE, LOST_CLAIM, Store, refuse_fork
 from rdq_runner.tasks.shortages import DatabaseUnavailable
 from rdq_runner.tasks.task import Cancellation
 from rdq_runner.text.logs import LogThrottle, log
 
 MOST_SESSIONS: Final = 8
-
-_LOST_CLAIM: Final = "RD004"
-_BAD_VALUE: Final = ("RD002", "RD006")
 
 
 class SessionPool:
@@ -126,7 +123,7 @@ class DatabaseStore(Store):
             with self._lock:
                 return self._pool.call(function, self._claim, arguments)
         except psycopg.Error as error:
-            if error.sqlstate == _LOST_CLAIM and (cancellation := self._cancellation()):
+            if error.sqlstate == LOST_CLAIM and (cancellation := self._cancellation()):
                 cancellation.set()
             refusal = _for_handler(function, error)
         raise refusal  # without the error as its context, which may quote the value
@@ -162,11 +159,11 @@ def _may_pass(error: psycopg.Error) -> bool:
 
 def _for_handler(function: SavedValueCall, error: psycopg.Error) -> Exception:
     """Return the exception that a handler gets if the database refuses a call."""
-    if error.sqlstate == _LOST_CLAIM:
-        return ClaimLost("this attempt no longer holds the task")
+    if error.sqlstate == LOST_CLAIM:
+        return Cancelled("this attempt no longer holds the task")
     if lacks_function(error):
         return Transient(missing_function(function))
     if isinstance(error, psycopg.DataError):  # such as a character that its encoding lacks
         return CheckpointRefused(f"the database cannot store the value: {type(error).__name__}")
-    kind = CheckpointRefused if error.sqlstate in _BAD_VALUE else Transient
+    kind = CheckpointRefused if error.sqlstate in BAD_VALUE else Transient
     return kind(". ".join(filter(None, (error.diag.message_primary, error.diag.message_hint))))

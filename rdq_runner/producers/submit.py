@@ -313,7 +313,7 @@ def _many(connection: object, queue: str, items: list[dict[str, Any]]) -> Statem
     call = FailedCall() if is_source(connection) and any(i["error"] for i in items) else None
     if call:
         _give_ids(items)
-    # rdq.submit_many does not take that class, and run_at says all.
+    # A snooze has no failure to store, and is in run_at already.
     errors = (None if item["error"] is SNOOZED else item["error"] for item in items)
     for item, error in zip(items, stacks_once(errors), strict=True):
         item["error"] = error

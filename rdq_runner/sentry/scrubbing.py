@@ -10,7 +10,7 @@ from datetime import datetime
 from typing import Any, Final
 
 import sentry_sdk
-from sentry_sdk.utils import AnnotatedValue, current_stacktrace, safe_repr
+from sentry_sdk.utils import AnnotatedValue, current_stacktrace, safe_repr  # type: ignore[attr-defined]
 
 _STACKS: Final = ("exception", "threads", "stacktrace")
 # The user, tags and contexts are not among these, because the application has chosen them.

@@ -14,7 +14,7 @@ from functools import cached_property
 from typing import Final, NoReturn
 
 from rdq_runner.database.functions import SavedValueCall
-from rdq_runner.tasks.outcomes import Cancelled, CheckpointRefused
+from rdq_runner.tasks.outcomes import CheckpointRefused
 from rdq_runner.text import storable
 
 # The limits of rdq.save_checkpoint.
@@ -36,10 +36,6 @@ class Result:
     text: str | None
     problem: str | None
     on_refusal: Callable[[], object]
-
-
-class ClaimLost(Cancelled):
-    """The database has refused a call, because the attempt no longer holds its task."""
 
 
 class Store(ABC):
