@@ -63,6 +63,8 @@ insert into sample (name, prepare, act, idle) values
     '{"rdq.purge((select d.task_id from rdq.due d limit 1))", rdq.purge(gen_random_uuid())}'),
   ('archive', null, $$rdq.archive(pg_temp.dead(), 'why')$$, '{rdq.archive((select task_id from rdq.archived)), rdq.archive(gen_random_uuid())}'),
   ('restore', null, $$rdq.restore((select task_id from rdq.archived), 'why')$$, '{rdq.restore(pg_temp.dead())}'),
+  ('set_checkpoint', null, $$rdq.set_checkpoint(pg_temp.dead(), '1', 'why')$$,
+    array['rdq.set_checkpoint(pg_temp.dead(), null)', $$rdq.set_checkpoint(rdq.uuid_v7(), '1')$$]),
   ('archive_many', null, $$rdq.archive_many(array[pg_temp.dead()], reason => 'why')$$, array['rdq.archive_many(array[pg_temp.dead()], true)']),
   ('restore_many', null, $$rdq.restore_many(array(select task_id from rdq.archived), reason => 'why')$$, array['rdq.restore_many(null)']),
   ('cancel_many', null, $$rdq.cancel_many(array[rdq.submit('q', 'h', 'x')], reason => 'why')$$, array['rdq.cancel_many(array[pg_temp.dead()])']),
