@@ -1,4 +1,4 @@
-"""`make test-last-release` excuses only what is private, or what the changelog names."""
+"""`make test-last-release` excuses a test only for one of five reasons, and only if it fails."""
 
 import re
 import shutil
@@ -11,9 +11,16 @@ from tests.support.commands import ROOT
 from tools.last_release import expected
 
 
-def test_the_newest_section_of_the_changelog_names_each_change():
+def test_the_newest_section_of_the_changelog_names_each_corrected_result():
     newest = re.split("(?m)^## ", (ROOT / "CHANGELOG.md").read_text("utf-8"))[1]
-    assert [each for each in expected.CHANGED if each not in " ".join(newest.split())] == []
+    corrected = " ".join(newest.partition("### Corrected results")[2].split("\n### ")[0].split())
+    assert [each for each in expected.CORRECTED if each not in corrected] == []
+
+
+def test_each_listed_test_is_excused_for_its_own_reason():
+    for kind, table in expected.KINDS.items():
+        for reason, tests in table.items():
+            assert {expected.excuse(f"tests/{test}") for test in tests} == {f"{kind}: {reason}"}
 
 
 @pytest.mark.parametrize(

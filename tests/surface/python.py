@@ -47,7 +47,7 @@ def facts():
         for marker in ("_fixture_function_marker", "_pytestfixturefunction"):  # before pytest 8.4
             if hasattr(value, marker):
                 yield f"fixture {name}: scope {getattr(value, marker).scope}"
-    file = Path(pytest_rdq.__file__).parents[2] / "pyproject.toml"
+    file = Path(pytest_rdq.__file__).resolve().parents[2] / "pyproject.toml"
     project = tomllib.loads(file.read_text(encoding="utf-8"))["project"]
     yield from (f"extra {name}: exists" for name in project["optional-dependencies"])
     yield from (f"script {name}: exists" for name in project["scripts"])

@@ -30,10 +30,11 @@ def main(arguments: Sequence[str]) -> int:
     _check_out()
     released_version = _version()
     _put_product_in()
-    _rewrite("*.py", expected.MOVED)
-    _rewrite("pgtap_tests/*.sql", expected.MOVED)
-    # The tests of the SDKs install the version that these pages name.
-    _rewrite("docs/sdks/*.md", {released_version: _version()})
+    for files in ("*.py", "pgtap_tests/*sql", "proof/*.pml"):
+        _rewrite(files, expected.MOVED | expected.ADAPTED)
+    # Tests install the version that these pages name, or compare it with the package's.
+    for pages in ("docs/sdks/*.md", "docs/operate/upgrade.md", "CHANGELOG.md"):
+        _rewrite(pages, {released_version: _version()})
     shutil.copy(expected.__file__, FOLDER / f"{PLUGIN}.py")
     status = _test("-m", "not thorough", *arguments)
     if status == TESTS_FAILED:
@@ -73,7 +74,8 @@ def _rewrite(files: str, replacements: Mapping[str, str]) -> None:
         if not name.startswith(PRODUCT):
             text = (FOLDER / name).read_text("utf-8")
             for old, new in replacements.items():
-                text = re.sub(rf"\b{re.escape(old)}\b", new, text)
+                if old in text:
+                    text = re.sub(rf"(?<!\w){re.escape(old)}(?!\w)", new, text)
             (FOLDER / name).write_text(text, "utf-8")
 
 
