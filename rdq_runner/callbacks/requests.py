@@ -123,6 +123,7 @@ class Client:
         exchange.has_certificate = certificate is not None
         origin = (target.scheme, host, port, certificate)
         keeps = may_reuse and self._idle.admits(origin)
+        is_trial = may_reuse and not keeps and not self._idle.is_paused(origin)
         reused = self._idle.take(origin) if keeps else None
         exchange.reused = reused is not None
         post = _Post(exchange, host, BytesIO(payload), len(payload), origin, reused, before_sending)
@@ -130,13 +131,13 @@ class Client:
         is_complete = False
         try:
             try:
-                await self._send(post, target, fields, keeps)
+                is_whole = await self._send(post, target, fields, keeps, drains=keeps or is_trial)
             except OSError as error:
                 if exchange.sent or not self._idle or not shortages.shortage(error):
                     raise
                 await self._idle.clear()  # they may hold the files that this request lacks
-                await self._send(post, target, fields, keeps)
-            if may_reuse and not keeps and not self._idle.is_paused(origin):
+                is_whole = await self._send(post, target, fields, keeps, drains=keeps or is_trial)
+            if is_trial and is_whole:
                 await self._admit_once_closed(post)
             is_complete = True
         except asyncio.CancelledError:
@@ -192,7 +193,10 @@ class Client:
         else:
             connection.close()
 
-    async def _send(self, post: _Post, target: URL, fields: Mapping[str, str], keeps: bool) -> None:
+    async def _send(
+        self, post: _Post, target: URL, fields: Mapping[str, str], keeps: bool, *, drains: bool
+    ) -> bool:
+        """Make the exchange, and return whether the whole response has arrived."""
         exchange = post.exchange
         if not keeps:
             fields = {**fields, "connection": "close"}
@@ -215,10 +219,11 @@ class Client:
                         await _read_beginning(response.content, exchange)
                 except TimeoutError:
                     self._idle.pause(post.origin, pool.LONG_PAUSE_SECONDS)
-                return
-            await _read_beginning(response.content, exchange)
-            if keeps and not exchange.body_ended:
-                await _drain(response.content)
+            else:
+                await _read_beginning(response.content, exchange)
+                if drains and not exchange.body_ended:
+                    await _drain(response.content)
+            return response.content.is_eof()
 
     def _open_socket(self, info: tuple[Any, ...]) -> socket.socket:
         family, kind, protocol, _, address = info

@@ -113,6 +113,11 @@ def test_what_follows_a_response_answers_no_other_request(sender, keep, surplus)
     assert not any(sender.reuses(receiver.url, 3))
 
 
+def test_the_rest_of_a_long_first_response_is_no_surplus(sender, keep):
+    receiver = keep(answer(200, body=b"x" * 900_000))
+    assert sender.reuses(receiver.url, 3) == [False, False, True]
+
+
 def twice(status):
     """Answer, and add a 200 only when the client has sent its next request or has hung up."""
 
