@@ -166,6 +166,8 @@ class Reports(Loop):
                 snoozed.append(lease)
             elif result := unsaved_result(lease):
                 with self._separating([lease]):
+                    # Or each locked task would hold up the batch for a whole lock timeout.
+                    rdq.check_unlocked(*ids_and_tokens([lease]))
                     save_result(rdq, lease, result)
                     attempts.append(lease)
             elif lease.is_resent and isinstance(lease.outcome, Success):
@@ -248,6 +250,7 @@ class Reports(Loop):
     def _complete_resent(self, rdq: Functions, lease: Lease) -> bool:
         """Report a success that took two requests; return False to leave it to a usual report."""
         try:
+            rdq.check_unlocked(*ids_and_tokens([lease]))
             is_recorded = rdq.complete_resent(lease.claim.task_id, lease.claim.claim_token)
         except psycopg.Error as error:
             if is_outage(error) and not isinstance(error, psycopg.ProgrammingError):

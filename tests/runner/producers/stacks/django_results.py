@@ -4,6 +4,7 @@ import json
 import logging
 import os
 import threading
+import time
 import unittest
 from contextlib import contextmanager
 from datetime import timedelta
@@ -177,6 +178,23 @@ class Cases(unittest.TestCase):
         result.refresh()
         assert has_returned, "a timeout or a shutdown would have repeated the work"
         assert (result.return_value, result.attempts) == (lock, 1)
+
+    def test_a_save_does_not_hold_up_the_reports_while_its_task_is_locked(self):
+        lock = "begin; select from rdq.lease for update"
+        waiters = """
+            select from pg_locks where not granted and pg_backend_pid() = any(pg_blocking_pids(pid))
+            """
+        result, has_waited = play.enqueue("sql", value=lock), False
+        runner = Runner(dsn(), queues=["default"], handlers=self.handlers)
+        with self.assertLogs("rdq_runner", "WARNING") as logs, runner:
+            while "another session holds the task" not in str(logs.output):
+                has_waited |= bool(self.rdq.connection.execute(waiters).rowcount)
+                time.sleep(0.05)
+            self.rdq.connection.execute("rollback")
+            while not result.is_finished:
+                result.refresh()
+                time.sleep(0.05)
+        assert (has_waited, result.return_value, result.attempts) == (False, lock, 1)
 
     def test_sentry_hears_once_of_a_death_although_django_logs_it(self):
         events, secret = [], uuid4().hex
