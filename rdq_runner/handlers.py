@@ -98,6 +98,7 @@ class Handlers(Mapping[str, Handler]):
         self._registrations: dict[str, Registration] = {}
         self._outer_hooks: tuple[Hook, ...] = ()
         self._hooks: tuple[Hook, ...] = ()
+        self._inner_hooks: tuple[Hook, ...] = ()
         self._after: tuple[AfterHook, ...] = ()
 
     @overload
@@ -415,7 +416,9 @@ class Handlers(Mapping[str, Handler]):
         return hook
 
     def _all_around(self) -> tuple[Hook, ...]:
-        return (*self._outer_hooks, KeepContext, *self._hooks) if self._after else self._hooks
+        if not self._after:
+            return self._hooks
+        return (*self._outer_hooks, KeepContext, *self._hooks, *self._inner_hooks)
 
     def _apply_hooks(self) -> None:
         for handler in self.registrations():
@@ -462,10 +465,11 @@ def apply_integrations(handlers: Handlers) -> None:
         instrument(handlers)
 
 
-def prepend_hooks(handlers: Handlers, *, around: Hook, after: AfterHook) -> None:
-    """Register two hooks before those of the application, unless they are registered."""
-    if around not in handlers._outer_hooks:
-        handlers._outer_hooks = (around, *handlers._outer_hooks)
+def add_own_hooks(handlers: Handlers, *, outer: Hook, inner: Hook, after: AfterHook) -> None:
+    """Register hooks outside, inside and before the application's, unless they are registered."""
+    if outer not in handlers._outer_hooks:
+        handlers._outer_hooks = (outer, *handlers._outer_hooks)
+        handlers._inner_hooks += (inner,)
         handlers._after = (after, *handlers._after)
         handlers._apply_hooks()
 

@@ -7,7 +7,8 @@ each failure, and the runner decides whether to send it.
 
 import json
 import logging
-from contextlib import ExitStack
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
 from functools import cache, partial
 from typing import Any, Final
@@ -15,11 +16,11 @@ from typing import Any, Final
 import sentry_sdk
 from sentry_sdk.integrations import Integration
 from sentry_sdk.integrations.logging import EventHandler
-from sentry_sdk.scope import Scope, use_isolation_scope
+from sentry_sdk.scope import Scope, use_isolation_scope, use_scope
 from sentry_sdk.serializer import serialize
 from sentry_sdk.utils import capture_internal_exceptions
 
-from rdq_runner.handlers import Handlers, integrations, prepend_hooks
+from rdq_runner.handlers import Handlers, add_own_hooks, integrations
 from rdq_runner.sentry.scrubbing import scrubbed
 from rdq_runner.tasks.attempt_context import context_of, keep_context, notes_of
 from rdq_runner.tasks.reports import Report
@@ -31,15 +32,16 @@ _CHILD_EVENT: Final = "sentry_event"
 # The attribute of a log record that has become an event.
 _IS_CAPTURED: Final = "_rdq_is_captured"
 _has_scope: Final = ContextVar("rdq_has_sentry_scope", default=False)
+# The isolation scope and the current scope in which a handler has ended.
+_last_scopes: Final = ContextVar[tuple[Scope, Scope] | None]("rdq_sentry_scopes", default=None)
 
 
 class RdqIntegration(Integration):
-    """Sends Sentry one event for each failure that makes a dead letter::
+    """Sends Sentry one event for each failure that makes a dead letter.
 
-        sentry_sdk.init(dsn, integrations=[RdqIntegration()])
-
-    It applies to the runners that are created after that call, and has the limits of
-    `Handlers.after`. Retries, snoozes and the failed attempts of recovery send nothing.
+    Put it among the ``integrations`` of ``sentry_sdk.init``. It applies to the runners that are
+    created after that call, and has the limits of `Handlers.after`. Retries, snoozes and the failed
+    attempts of recovery send nothing.
 
     - **The event** has the exception with its stack, and the user, tags and breadcrumbs of that
       attempt. Its transaction is the handler. rdq adds the tags ``rdq.task_id``, ``rdq.handler``,
@@ -82,7 +84,7 @@ def _instrument(handlers: Handlers) -> None:
         # Attempts begin without context variables, and would lack the tags that were set at start.
         integration._base_scope = sentry_sdk.get_isolation_scope().fork()
         integration._base_scope.clear_breadcrumbs()
-        prepend_hooks(handlers, around=_AROUND, after=_send_last_failure)
+        add_own_hooks(handlers, outer=_AROUND, inner=_KeepScopes, after=_send_last_failure)
         # Django's settings import this module before LOGGING disables the loggers that exist.
         LOGGER.disabled = False
 
@@ -133,12 +135,35 @@ class _ChildScope(_AttemptScope):
 
     def _build_event(self, error: BaseException) -> None:
         events: list[Any] = []
-        with sentry_sdk.new_scope() as scope:
+        with _scopes_of_handler(), sentry_sdk.new_scope() as scope:
             # This processor is the last. It returns None, so that nothing is sent from here.
             scope.add_event_processor(lambda event, _: events.append(event))
             _capture_anew(error, {})
         text = json.dumps(serialize(events[0]), default=str) if events else None
         notes_of(self._task)[_CHILD_EVENT] = text
+
+
+class _KeepScopes:
+    """The innermost hook, because a hook of the application may give the handler another scope."""
+
+    def __init__(self, task: Task) -> None:
+        pass
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, *_: object) -> None:
+        _last_scopes.set((sentry_sdk.get_isolation_scope(), sentry_sdk.get_current_scope()))
+
+
+@contextmanager
+def _scopes_of_handler() -> Iterator[None]:
+    with ExitStack() as stack:
+        if scopes := _last_scopes.get():
+            isolation, current = scopes
+            stack.enter_context(use_isolation_scope(isolation))
+            stack.enter_context(use_scope(current))
+        yield
 
 
 class _Around:
@@ -164,7 +189,7 @@ def _send_last_failure(task: Task, report: Report) -> None:
     if not (report.dead_reason and _active()):
         return
     tags, notes = {"rdq.dead_reason": report.dead_reason}, notes_of(task)
-    with ExitStack() as stack:
+    with _scopes_of_handler(), ExitStack() as stack:
         if not _has_scope.get():  # no handler has run in this process
             stack.enter_context(_AttemptScope(task))
         if report.error is not None:

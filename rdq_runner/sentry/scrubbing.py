@@ -10,11 +10,13 @@ from datetime import datetime
 from typing import Any, Final
 
 import sentry_sdk
-from sentry_sdk.utils import AnnotatedValue, current_stacktrace, safe_repr  # type: ignore[attr-defined]
+from sentry_sdk.serializer import serialize
+from sentry_sdk.utils import AnnotatedValue, current_stacktrace  # type: ignore[attr-defined]
 
 _STACKS: Final = ("exception", "threads", "stacktrace")
 # The user, tags and contexts are not among these, because the application has chosen them.
 _COLLECTED: Final = (*_STACKS, "breadcrumbs", "logentry", "message", "extra")
+_PLAIN: Final = (str, Mapping, list, tuple)
 _DROPPED_KEYS: Final = ("vars", "sys.argv", "celery-job")
 # Deeper than any stack frame lies. It ends a structure that contains itself.
 _MAX_DEPTH: Final = 10
@@ -34,6 +36,15 @@ _HTTP_KEYS: Final = (
 
 def scrubbed(event: dict[str, Any]) -> dict[str, Any]:
     """Return a copy of an event without local variables, arguments and the paths of URLs."""
+    try:
+        return _scrubbed_event(event)
+    except Exception as error:  # sentry-sdk 2 would send the event as it is
+        kept = {key: value for key, value in event.items() if key not in _COLLECTED}
+        message = f"rdq could not scrub this event: {type(error).__name__}"
+        return kept | {"message": message, "threads": {"values": []}}
+
+
+def _scrubbed_event(event: dict[str, Any]) -> dict[str, Any]:
     # Sentry would attach the stack after all processors, and with its variables.
     if sentry_sdk.get_client().options.get("attach_stacktrace") and _lacks_stack(event):
         event = event | {"threads": {"values": [_current_thread()]}}
@@ -58,12 +69,14 @@ def _scrubbed(value: object, depth: int) -> Any:
         return value
     if depth == 0:
         return None
+    if hasattr(type(value), "__sentry_repr__") or not isinstance(value, _PLAIN):
+        # Not repr(), which would show what Sentry hides, and run the query of a QuerySet.
+        return _scrubbed(serialize({"extra": {"value": value}})["extra"]["value"], depth - 1)
     if isinstance(value, Mapping):
         return {k: _scrubbed(v, depth - 1) for k, v in value.items() if k not in _DROPPED_KEYS}
     if isinstance(value, list | tuple):
         return [_scrubbed(each, depth - 1) for each in value]
-    text = value if isinstance(value, str) else safe_repr(value)
-    return _URLLIB3_PATH.sub(r"\1", _URL.sub(r"\1\2\3", text))
+    return _URLLIB3_PATH.sub(r"\1", _URL.sub(r"\1\2\3", value))
 
 
 def _remove_arguments(breadcrumb: dict[str, Any]) -> None:

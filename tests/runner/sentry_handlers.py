@@ -2,6 +2,7 @@
 
 import asyncio
 import subprocess
+from contextlib import nullcontext
 from contextvars import Context
 from urllib.request import ProxyHandler, build_opener
 
@@ -9,7 +10,23 @@ import sentry_sdk
 from sentry_sdk.tracing_utils import record_sql_queries
 
 
+class Card:
+    def __init__(self, number):
+        self.number = number
+
+    def __repr__(self):
+        return self.number
+
+    def __sentry_repr__(self):
+        return "a card"
+
+
+def own_scope(task):
+    return sentry_sdk.isolation_scope() if task.json()["has_own_scope"] else nullcontext()
+
+
 def introduce(task):
+    sentry_sdk.set_extra("card", Card(task.json()["card"]))
     sentry_sdk.set_user({"id": str(task.id)})
     sentry_sdk.set_tag(str(task.id), "mine")
     sentry_sdk.add_breadcrumb(category="own", message=f"{task.id} {task.attempt_count}")

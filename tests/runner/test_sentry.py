@@ -12,6 +12,8 @@ from uuid import uuid4
 
 from psycopg.conninfo import make_conninfo
 
+from rdq_runner.sentry.scrubbing import scrubbed
+
 KINDS = ("thread", "coroutine", "child", "transaction", "async-transaction")
 APPLICATION = """
 import json, os, threading
@@ -20,7 +22,7 @@ import sentry_sdk
 from rdq_runner import Handlers
 from rdq_runner.sentry import RdqIntegration
 from rdq_runner.testing import Sandbox
-from sentry_handlers import introduce, tell, work, work_async
+from sentry_handlers import introduce, own_scope, tell, work, work_async
 
 printing = threading.Lock()
 
@@ -37,6 +39,7 @@ sentry_sdk.init(
 )
 sentry_sdk.set_tag("region", "eu")
 handlers = Handlers()
+handlers.around(own_scope)
 handlers.handler("thread")(work)
 handlers.handler("coroutine")(work_async)
 handlers.handler("child", isolation="process", concurrency=1)(work)
@@ -52,8 +55,9 @@ threading.Thread(target=server.serve_forever, daemon=True).start()
 secret = os.environ["SECRET"]
 payload = {"card": secret, "url": f"http://127.0.0.1:{server.server_port}/{secret}?a={secret}"}
 with Sandbox(os.environ["RDQ_DSN"]) as rdq:
-    for name in [*handlers] * 2:
-        rdq.submit("q", name, payload)
+    for has_own_scope in (False, True):
+        for name in handlers:
+            rdq.submit("q", name, payload | {"has_own_scope": has_own_scope})
 """
 
 
@@ -100,3 +104,12 @@ def test_each_death_is_one_event_with_its_own_context_and_no_secret(rdq, tmp_pat
         *calls, request = event["breadcrumbs"]["values"]
         assert [each["message"] for each in calls] == [f"{task_id} 2", "true", "select %s, ?"]
         assert request["data"]["http.response.status_code"] == 501
+
+
+def test_an_event_that_cannot_be_scrubbed_loses_all_that_sentry_has_collected():
+    event = {"tags": {"a": "b"}, "extra": {"card": "4111"}, "breadcrumbs": "of an unknown form"}
+    assert scrubbed(event) == {
+        "tags": {"a": "b"},
+        "message": "rdq could not scrub this event: AttributeError",
+        "threads": {"values": []},
+    }
