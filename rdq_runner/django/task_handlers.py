@@ -18,6 +18,7 @@ from rdq_runner.django.databases import ConnectionCleanup
 from rdq_runner.django.framework import SUCCESSFUL, framework, loaded, new_result, update
 from rdq_runner.django.return_values import ReturnValues
 from rdq_runner.handlers import Handlers
+from rdq_runner.tasks.calls import unless_snooze
 from rdq_runner.tasks.reports import Report
 from rdq_runner.tasks.task import Task
 
@@ -66,7 +67,7 @@ class _Handler:
 
 def _run(handler: _Handler, task: Task) -> object:
     result, call = _start(handler, task)
-    update(result, _return_value=(value := call()))
+    update(result, _return_value=(value := unless_snooze(call())))
     if value is not None and handler.backend(task).supports_get_result:
         handler.values.keep(task, value)
     return value  # the runner refuses work that was only returned, such as a generator
@@ -74,7 +75,7 @@ def _run(handler: _Handler, task: Task) -> object:
 
 async def _run_async(handler: _Handler, task: Task) -> None:
     result, call = await sync_to_async(_start)(handler, task)
-    update(result, _return_value=(value := await call()))
+    update(result, _return_value=(value := unless_snooze(await call())))
     if value is not None and handler.backend(task).supports_get_result:
         handler.values.keep(task, value)
 

@@ -16,7 +16,7 @@ from rdq_runner.producers.guarded_work import GuardedWork
 from rdq_runner.producers.handed import Handed, in_place_of_result
 from rdq_runner.producers.submit import JSON, TaskOptions, check_names, with_unset
 from rdq_runner.tasks.arguments import TypedArguments
-from rdq_runner.tasks.calls import not_run
+from rdq_runner.tasks.calls import not_run, unless_snooze
 from rdq_runner.tasks.outcomes import Failure
 from rdq_runner.tasks.task import Task
 
@@ -94,7 +94,7 @@ class Calls:
             work = self._work(args, kwargs, its_id := self._new_id())
             try:
                 with Calling(its_id):
-                    result = self.function(*args, **kwargs)
+                    result = unless_snooze(self.function(*args, **kwargs))
             except Exception as error:
                 if work.belongs_to_attempt() or self._is_recursive():
                     raise
@@ -109,7 +109,7 @@ class Calls:
             work = self._work(args, kwargs, its_id := self._new_id())
             try:
                 with Calling(its_id):
-                    return await self.function(*args, **kwargs)
+                    return unless_snooze(await self.function(*args, **kwargs))
             except asyncio.CancelledError as cancel:
                 if not (work.belongs_to_attempt() or self._is_recursive()):
                     await cancelled_calls.keep(self.connection, work, cancel)

@@ -25,6 +25,7 @@ from rdq_runner.producers.guarded_work import GuardedWork, check_route
 from rdq_runner.producers.handed import Handed, in_place_of_result
 from rdq_runner.producers.outage_errors import is_pool_timeout
 from rdq_runner.producers.submit import NewCall, Payload, TaskOptions, check_names
+from rdq_runner.tasks.calls import unless_snooze
 from rdq_runner.tasks.http_errors import with_responses
 from rdq_runner.tasks.outcomes import UNSENT, ErrorClass, Failure, describe, snooze_in, strictest
 from rdq_runner.text.logs import log
@@ -184,7 +185,7 @@ def guarded(
             failure: Failure | None = None
             while True:
                 try:
-                    return function(*args, **kwargs)
+                    return unless_snooze(function(*args, **kwargs))
                 except Exception as error:
                     if submission.belongs_to_attempt():
                         raise
@@ -231,7 +232,7 @@ def guarded_async(
             failure: Failure | None = None
             while True:
                 try:
-                    return await function(*args, **kwargs)
+                    return unless_snooze(await function(*args, **kwargs))
                 except Exception as error:
                     if submission.belongs_to_attempt():
                         raise

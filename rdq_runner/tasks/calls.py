@@ -9,10 +9,14 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial, update_wrapper
+from typing import TypeVar, cast
 
+from rdq_runner.tasks.outcomes import Snooze
 from rdq_runner.tasks.running import Running
 from rdq_runner.tasks.task import Task
 from rdq_runner.text.logs import log
+
+T = TypeVar("T")
 
 # How many forks have led to this process. Asking for its id would be two system calls an attempt.
 _forks = 0
@@ -50,7 +54,7 @@ def call(function: Callable[..., object], task: Task, *arguments: object) -> Non
         answer = function(task, *arguments)
         while isinstance(answer, Future):
             answer = answer.result()
-    if answer is not None and (inspect.isawaitable(answer) or _is_generator(answer)):
+    if answer is not None and (inspect.isawaitable(unless_snooze(answer)) or _is_generator(answer)):
         raise not_run(answer)
 
 
@@ -66,8 +70,15 @@ async def call_async(function: Callable[..., object], task: Task, *arguments: ob
             answer = await awaited
             if answer is awaited:  # as with a pool of asyncpg
                 return
-    if answer is not None and _is_generator(answer):
+    if answer is not None and _is_generator(unless_snooze(answer)):
         raise not_run(answer)
+
+
+def unless_snooze(answer: T) -> T:
+    """Pass on what a function has returned, but raise a `Snooze`, since its work is not done."""
+    if issubclass(type(answer), Snooze):  # isinstance would evaluate lazy objects
+        raise cast(Snooze, answer)
+    return answer
 
 
 def named_after(function: Callable[..., object], wrapper: partial[object]) -> Callable[..., object]:

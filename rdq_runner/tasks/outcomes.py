@@ -164,7 +164,7 @@ class Snooze(Exception):
     of a plain function, it stores a delayed task without a failure.
 
     Of an exception group of snoozes, the longest counts. Beside any error, the attempt fails.
-    Like `Permanent`, it does not count behind ``raise … from``.
+    Like `Permanent`, it does not count behind ``raise … from``. One that is returned is raised.
 
     :param delay: in seconds or as a timedelta. A negative one counts as zero.
     :param reason: what the task waits for; recorded with the attempt, up to 4 KiB.

@@ -5,7 +5,7 @@ import { newId, warnOfWrongId } from "./ids.js";
 import { checkName } from "./names.js";
 import { StorePatience } from "./patience.js";
 import { belongsToAttempt, isRunning, lineage } from "./running.js";
-import { snoozeIn } from "./snooze.js";
+import { snoozeIn, unlessSnooze } from "./snooze.js";
 import { store } from "./store.js";
 import type { TaskType } from "./task.js";
 import { type OptionNames, warnOfUnknown } from "./warnings.js";
@@ -210,7 +210,7 @@ export class Rdq {
     const hasSavepoint = await this.#savepoint();
     let failure: { error: unknown } | undefined;
     try {
-      await work(payload);
+      await unlessSnooze(work(payload));
     } catch (error) {
       failure = { error };
     }

@@ -10,3 +10,9 @@ import { isMark, onlyOf } from "./failure.js";
 export function snoozeIn(thrown: unknown): SnoozeError | undefined {
   return onlyOf(thrown, SnoozeError, isMark).sort((a, b) => b.delayMs - a.delayMs)[0];
 }
+
+/** Passes on what a function has returned, but throws a `SnoozeError`, since its work is not done. */
+export function unlessSnooze(answer: unknown): unknown {
+  if (answer instanceof SnoozeError) throw answer;
+  return answer instanceof Promise ? answer.then(unlessSnooze) : answer;
+}

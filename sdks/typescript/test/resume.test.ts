@@ -73,7 +73,7 @@ test("handlers that outlast a shutdown still save and snooze", async (t) => {
     running++;
     await stopped.opened;
     await saveCheckpoint(context, context.signal.aborted);
-    throw new SnoozeError(2 * HOUR_MS);
+    return new SnoozeError(2 * HOUR_MS); // as if it were thrown
   });
   const stop = start(t, worker);
   await until(() => running === tasks.length);

@@ -186,3 +186,24 @@ def test_a_snooze_does_not_hide_the_failure_of_an_earlier_call(database, db, que
     assert call(Ambiguous("sent"), give_up_at=now).dead_reason == "DEADLINE"
     db.execute("""select rdq.alter_queue('q', '{"ambiguous_attempts": 1}')""")
     assert call(Ambiguous("sent")).status == "DEAD"
+
+
+def test_a_snooze_that_is_returned_is_no_success(rdq):
+    def wait(order: int):
+        return Snooze(60)
+
+    async def wait_async(order: int):
+        return Snooze(60)
+
+    rdq.create_queue("q")
+    handlers = Handlers()
+    handlers.handler("thread")(wait)
+    handlers.handler("coroutine")(wait_async)
+    guarded(rdq.dsn, "q", "thread", task=lambda _: {"payload": 1})(wait)(1)
+    asyncio.run(
+        guarded_async(rdq.dsn, "q", "coroutine", task=lambda _: {"payload": 1})(wait_async)(1)
+    )
+    handlers.function("f", queue="q", connection=rdq.dsn)(wait)(1)
+    asyncio.run(handlers.function("g", queue="q", connection=rdq.dsn)(wait_async)(1))
+    rdq.advance(60)
+    assert [attempt.error_type for attempt in rdq.drain(handlers)] == ["SNOOZED"] * 4

@@ -2,6 +2,7 @@ import type pg from "pg";
 import { survivePoolErrors } from "../database.js";
 import { PermanentError } from "../errors.js";
 import { checkName } from "../names.js";
+import { unlessSnooze } from "../snooze.js";
 import type { Handler, Middleware, Task, TaskType, TransactionalHandler } from "../task.js";
 import { warnOfUnknown } from "../warnings.js";
 import type { Body } from "./attempt.js";
@@ -36,7 +37,7 @@ export class Worker {
 
   /** Registers the handler of a type, and serves its queue. A payload that cannot be decoded is a dead letter. */
   handle<T>(type: TaskType<T>, handler: Handler<NoInfer<T>>): this {
-    return this.#register(type, handler, (task, context) => handler(decode(type, task), context));
+    return this.#register(type, handler, (task, context) => unlessSnooze(handler(decode(type, task), context)));
   }
 
   /** Registers a handler that gets a client of your pool, in a transaction that also completes the task. */
@@ -44,7 +45,7 @@ export class Worker {
     survivePoolErrors(pool);
     return this.#register(type, handler, (bytes, context, attempt) => {
       const task = decode(type, bytes);
-      return inTransaction(pool, attempt, (client) => handler(task, context, client));
+      return inTransaction(pool, attempt, (client) => unlessSnooze(handler(task, context, client)));
     });
   }
 
