@@ -21,7 +21,7 @@ from sentry_sdk.serializer import serialize
 from sentry_sdk.utils import capture_internal_exceptions
 
 from rdq_runner.handlers import Handlers, add_own_hooks, integrations
-from rdq_runner.sentry.scrubbing import scrubbed
+from rdq_runner.sentry.scrubbing import scrubbed, without_own_queries
 from rdq_runner.tasks.attempt_context import context_of, keep_context, notes_of
 from rdq_runner.tasks.reports import Report
 from rdq_runner.tasks.task import Task
@@ -49,7 +49,8 @@ class RdqIntegration(Integration):
     - **Removed** are local variables, command lines, the parameters of queries, and all of a URL
       but its scheme and host. That holds for every event of a process that has a runner, because a
       handler may pass its payload to any thread. A web request that Sentry describes outside an
-      attempt stays as it is, and so do Sentry's spans and logs.
+      attempt stays as it is, and so do Sentry's spans and logs. In a process without a runner,
+      only the parameters of rdq's own queries are removed.
     - **The errors in rdq's log** are events too, with or without ``LoggingIntegration``.
     - **Messages** of exceptions and of your own breadcrumbs are sent, with their URLs cut. If
       they may quote personal data, remove them in ``before_send``.
@@ -244,4 +245,4 @@ def _process_any_event(event: Any, hint: Any) -> Any:
     if name := getattr(record, "rdq_event", None):
         setattr(record, _IS_CAPTURED, True)
         return scrubbed(event) | {"fingerprint": ["rdq", name]}
-    return scrubbed(event) if integration._runs_handlers else event
+    return scrubbed(event) if integration._runs_handlers else without_own_queries(event)

@@ -54,6 +54,17 @@ def _scrubbed_event(event: dict[str, Any]) -> dict[str, Any]:
     return event
 
 
+def without_own_queries(event: dict[str, Any]) -> dict[str, Any]:
+    """Return a copy of an event whose breadcrumbs of rdq's queries have no payloads."""
+    if "values" not in event.get("breadcrumbs", ()):
+        return event
+    breadcrumbs = [dict(each) for each in event["breadcrumbs"]["values"]]
+    for each in breadcrumbs:
+        if each.get("category") == "query" and "rdq." in str(each.get("message")):
+            _remove_arguments(each)
+    return event | {"breadcrumbs": {"values": breadcrumbs}}
+
+
 def _lacks_stack(event: dict[str, Any]) -> bool:
     return event.get("type") != "transaction" and event.keys().isdisjoint(_STACKS)
 

@@ -12,7 +12,7 @@ from uuid import uuid4
 
 from psycopg.conninfo import make_conninfo
 
-from rdq_runner.sentry.scrubbing import scrubbed
+from rdq_runner.sentry.scrubbing import scrubbed, without_own_queries
 
 KINDS = ("thread", "coroutine", "child", "transaction", "async-transaction")
 APPLICATION = """
@@ -113,3 +113,15 @@ def test_an_event_that_cannot_be_scrubbed_loses_all_that_sentry_has_collected():
         "message": "rdq could not scrub this event: AttributeError",
         "threads": {"values": []},
     }
+
+
+def test_a_process_that_only_submits_loses_only_the_parameters_of_that_query():
+    own, other = (
+        {"category": "query", "message": f"select {name}(%s)", "data": {"db.params": ["4111"]}}
+        for name in ("rdq.submit", "length")
+    )
+    event = without_own_queries({"breadcrumbs": {"values": [own, other]}})
+    assert [each["data"] for each in event["breadcrumbs"]["values"]] == [
+        {},
+        {"db.params": ["4111"]},
+    ]
