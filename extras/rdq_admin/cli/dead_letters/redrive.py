@@ -68,8 +68,10 @@ def redrive_dead_letters(
     if edit:
         edit = edit.checked(session.call("envelope", task_id=task_id, brief=True)["content_type"])
     arguments |= edit.arguments(session)
-    if any(arguments.get(name) is not None for name in ("payload", "patch")):
-        warn_of_edit(session, task_id)
+    is_edit = any(arguments.get(name) is not None for name in ("payload", "patch", "to_handler"))
+    question = "Redrive the task from its checkpoint?"
+    if is_edit and warn_of_edit(session, task_id) and not request.confirmation.ask(question):
+        return Exit.REFUSED
     row = session.row(query("redrive", task_id=task_id, **arguments, if_life=if_life))
     output.record({"task_id": task_id, **row}, session.now)
     if output.is_table:

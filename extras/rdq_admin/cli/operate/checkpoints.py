@@ -91,12 +91,13 @@ def described(session: CommandSession, output: Output, task_id: UUID) -> Row:
     return {"checkpoint": text, "checkpoint_saved": _origin(session, saved)}
 
 
-def warn_of_edit(session: CommandSession, task_id: UUID) -> None:
-    """Say that a new payload does not make a task start over, if it has a checkpoint."""
-    if _if_readable(session, task_id):
+def warn_of_edit(session: CommandSession, task_id: UUID) -> bool:
+    """Return whether a task has a checkpoint. If so, say that a new payload does not clear it."""
+    if saved := _if_readable(session, task_id):
         warn(checkpoints.KEPT_AFTER_EDIT)
         clear = f"rdq-runner task checkpoint {task_id} --clear"
         click.echo(f"to start over, while it is a dead letter: {clear}", err=True)
+    return saved is not None
 
 
 def _show(session: CommandSession, output: Output, task_id: UUID) -> None:

@@ -6,6 +6,7 @@ from contextlib import ExitStack
 import pytest
 from psycopg.conninfo import make_conninfo
 
+from rdq_admin.cli.exits import Exit
 from tests.admin.cli.conftest import Rdq
 from tests.conftest import Connection
 from tests.sql.races.roles import Roles
@@ -78,7 +79,9 @@ def test_a_letter_that_died_waiting_is_not_blamed_on_a_failure(rdq: Rdq, db: Con
 
 def test_an_edit_warns_that_the_checkpoint_stays(rdq: Rdq, db: Connection) -> None:
     task, warning = stuck(db, "q"), "has a checkpoint, which is kept"
-    assert warning in rdq("dlq", "redrive", task, "--patch", '{"a": 1}').stderr
+    edit = ("dlq", "redrive", task, "--patch", '{"a": 1}')
+    assert warning in rdq(*edit, exits=Exit.REFUSED).stderr
+    assert warning in rdq(*edit, "--yes").stderr
     rdq("task", "cancel", task)
     assert warning in rdq("dlq", "revert", task, "--dry-run", exits=3).stderr
     assert warning not in rdq("dlq", "redrive", task).stderr
