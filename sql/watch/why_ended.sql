@@ -38,6 +38,8 @@ declare
     'dead_reason', letter.reason, 'dead_at', letter.dead_at, 'fingerprint', letter.fingerprint,
     'error', rdq._error_line(letter.error_type, letter.message),
     'snoozed', nullif(rdq._died_of_snoozing(letter.error_class, letter.error_type), false),
+    'is_late',
+    nullif(rdq._died_of_snoozing(letter.error_class, letter.error_type) and letter.reason = 'DEADLINE', false),
     'destination', rdq._broker_destination(task), 'blocks', nullif(letter.blocks, false),
     'out_of_order', nullif(is_strict and rdq._is_out_of_order(task.id, to_queue => null, to_handler => null), false),
     'may_have_happened', case when letter.error_class = 'AMBIGUOUS' and letter.reason <> 'DEAD_LETTERED' then true end

@@ -64,7 +64,9 @@ begin
       facts || jsonb_build_object('status', rdq._status_of(own.failure))
     where own.obstacle is distinct from 'under_way';
   -- A waiting task has its own retries, so it is no news that recovery leaves it alone.
-  elsif own.due_at is null and not (kind = 'off' and (own.letter).reason = 'CANCELLED') then
+  elsif own.due_at is null and not (kind = 'off' and (
+    (own.letter).reason = 'CANCELLED' or rdq._died_of_snoozing((own.letter).error_class, (own.letter).error_type)
+  )) then
     code := case kind when 'superseded' then kind else 'not_recovering' end;
     facts := facts || jsonb_build_object(
       'status', case kind when 'own_refusal' then rdq._status_of(leader.failure) end,

@@ -89,7 +89,7 @@ as $$
     ('backoff', 'snoozed', '{history, retry_now}',
       'Its handler has snoozed it[ ({snooze.reason})], and it is due again {until:relative}.[ It has snoozed '
         '{snooze.count:times}, with {snooze.left} left.][ Its deadline is {snooze.give_up_at:relative}.]',
-      'Wait: a snooze uses up no attempt. Retry it now if what it waits for has come, or cancel it if that cannot.'),
+      'Wait: a snooze uses up no attempt. If the wait is over, retry it now. If it is in vain, cancel the task.'),
     ('queue_paused', null, '{resume_queue}',
       'Its queue is paused[ ({reason})].',
       'Resume the queue.'),
@@ -283,7 +283,8 @@ as $$
     ('dead', 'snoozed', '{show, redrive}',
       'It is a dead letter ({dead_reason}), because {death}. It runs only if you redrive it.[ Its last attempt: '
         '{error:sentence}][{blocks:if} Its lane waits for it.]',
-      'Check what it waited for, and redrive it, which begins a new count of snoozes.[{out_of_order:if} Its lane has '
+      'Check what it waited for, and redrive it, which begins a new count of snoozes.[{is_late:if} Give it a later '
+        'deadline (give_up_at), or it has only as much time as before.][{out_of_order:if} Its lane has '
         'gone on, so it would run out of order.]'),
     (null, 'attended', '{show}',
       'It is a dead letter ({dead_reason}), because {death}.[ Its error: {error:sentence}][{blocks:if} Its lane '

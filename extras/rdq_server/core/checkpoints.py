@@ -43,7 +43,8 @@ async def replace(client: Client, task_id: UUID, text: str, change: Change) -> N
 
 async def _check(text: str) -> None:
     if not text:
-        raise errors.Invalid("the checkpoint is missing", "To clear it, send null.", code="RD002")
+        hint = 'It is JSON in a string. To clear it, send the string "null".'
+        raise errors.Invalid("the checkpoint is missing", hint, code="RD002")
     await large_json.give_way(len(text))
     try:
         checkpoints.check(text)

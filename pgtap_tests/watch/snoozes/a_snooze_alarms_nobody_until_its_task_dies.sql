@@ -2,7 +2,7 @@ begin;
 \ir ../../helpers/unroutable.psql
 \ir ../../helpers/why.psql
 \ir ../../helpers/doctor.psql
-select plan(40);
+select plan(41);
 
 -- Snoozes all that is due, so many times. % in the reason stands for the task's name.
 create function pg_temp.snooze(times integer, delay interval default '0', reason text default 'export %') returns void
@@ -127,6 +127,13 @@ select rdq.submit('q', 'h', 'x', lane => :'last_lane') from generate_series(1, 2
 select rdq.fail(c.task_id, c.claim_token, 'E') from rdq.claim('{q}', 'tester', 100) c;
 select from rdq.claim('{q}', 'tester', 100), rdq.tick(), clock.skip('10 minutes');
 select is(pg_temp.late_minutes(), 10.0, 'many snoozes hide no lane that waits behind a failure');
+
+select rdq.create_queue('short'), rdq.submit('short', 'h', 'x', give_up_at => clock_timestamp() + '1 minute') as late \gset
+select rdq.snooze(task_id, claim_token, '1 hour') from rdq.claim('{short}', 'w');
+select matches(
+  string_agg(advice, ' '), 'later deadline.*as before[.]$', 'a snooze beyond the deadline needs a later one, and no recovery'
+)
+from rdq.why(:'late');
 
 select * from finish();
 rollback;
