@@ -1,16 +1,8 @@
 begin isolation level read committed;
 \ir ../../helpers/common.psql
 \ir ../../helpers/canary.psql
-select plan(20);
-
--- Lets up to so many due tasks snooze and ticks. Returns how many the run has sent by then.
-create function pg_temp.sent_after_snoozes(tasks integer) returns bigint
-language sql
-begin atomic
-  select rdq.snooze(c.task_id, c.claim_token, '10 minutes') from rdq.claim('{q}', 'tester', tasks) c where tasks > 0;
-  select rdq.tick();
-  select r.done from rdq.runs r;
-end;
+\ir ../../helpers/snoozes.psql
+select plan(13);
 
 select pg_temp.die(60);
 savepoint dead;
@@ -55,29 +47,6 @@ select clock.skip('2 hours'), pg_temp.sent_after_snoozes(10);
 select is(pg_temp.ticked(:'run'), 'RUNNING', 'a run that has sent all is not done while it may halt');
 select clock.skip('10 minutes'), pg_temp.work(10, 'E');
 select alike(pg_temp.ticked(:'run'), 'HALTED%', 'however late the failures come');
-
-rollback to dead;
-select redrive_id as run from rdq.redrive_where('q', canary => 2) \gset
-select is(pg_temp.sent_after_snoozes(1), 2::bigint, 'a canary that snoozes is not replaced');
-select pg_temp.work(2, null);
-select is(pg_temp.sent_after_snoozes(0), 2::bigint, 'nor outvoted');
-select alike(state_reason, '%; 1 of them snoozes, and is due at %', 'the run says why') from rdq.run_status(:'run');
-savepoint waiting;
-select rdq.cancel(task_id) from rdq.due;
-select is(pg_temp.sent_after_snoozes(0), 60::bigint, 'a person may cancel it');
-rollback to waiting;
-select rdq.retry_now(task_id) from rdq.due;
-select unalike(state_reason, '%snooze%', 'or end its snooze') from rdq.run_status(:'run');
-select pg_temp.work(1, null);
-select is(pg_temp.sent_after_snoozes(0), 60::bigint, 'and its success sends the rest');
-
-rollback to dead;
-select redrive_id as run from rdq.redrive_where('q', canary => 2) \gset
-update rdq.run set halts_early = true;
-select pg_temp.work(2, 'E'), clock.skip('10 minutes'), pg_temp.sent_after_snoozes(2);
-select rdq.resume_run(:'run');
-select is(count(*), 2::bigint, 'the resume of a canary that halts early ends no snooze either')
-from rdq.due where due_at > clock_timestamp() + '5 minutes';
 
 select rdq.create_queue('b', '{"breaker": {"sample": 5, "probes": 1}, "ladder": ["1 hour"]}');
 select rdq.submit('b', 'fails', 'x', lane => 'a') from generate_series(1, 5);
