@@ -28,7 +28,7 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.29', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.30', 'dev', '-1.') || '.0', '.')::integer[]
   then
     set local rdq.upgrade_tables = '{}';
     set local rdq.upgrade_functions = on;
@@ -138,8 +138,11 @@ declare
   against_vacuum text;
   locks jsonb[];
   wanted jsonb;
-  is_held boolean;
-  holder_waits boolean;
+  -- A server may hide its locks. Then each is tried once in a round.
+  sees_locks constant boolean :=
+    has_table_privilege('pg_locks', 'select') and has_function_privilege('pg_lock_status()', 'execute');
+  is_held boolean := false;
+  holder_waits boolean := true;
 begin
   select
     'lock table ' || string_agg(l.relation, ', ') filter (where l.mode in ('access exclusive', 'share'))
@@ -206,13 +209,15 @@ begin
 
       foreach wanted in array locks[2:] loop
         loop
-          with others as materialized (select l.* from pg_locks l where l.pid is distinct from pg_backend_pid())
-          select count(*) > 0, bool_or(h.pid in (select w.pid from others w where not w.granted))
-          into is_held, holder_waits
-          from others h
-          where h.database = (select d.oid from pg_database d where d.datname = current_database())
-            and h.locktype = 'relation' and h.relation = (wanted ->> 'oid')::oid
-            and h.granted and not jsonb_exists(wanted -> 'compatible_modes', h.mode);
+          if sees_locks then
+            with others as materialized (select l.* from pg_locks l where l.pid is distinct from pg_backend_pid())
+            select count(*) > 0, bool_or(h.pid in (select w.pid from others w where not w.granted))
+            into is_held, holder_waits
+            from others h
+            where h.database = (select d.oid from pg_database d where d.datname = current_database())
+              and h.locktype = 'relation' and h.relation = (wanted ->> 'oid')::oid
+              and h.granted and not jsonb_exists(wanted -> 'compatible_modes', h.mode);
+          end if;
           if not is_held then
             begin
               execute concat(wanted ->> 'command', wanted ->> 'nowait');
@@ -1740,6 +1745,25 @@ create table if not exists rdq.upkeep_mark (
 create index if not exists lease_by_lane_expiry on rdq.lease (lane_id, expires_at, claimed_at)
   where lane_id is not null;
 $rdq_files$; end if;
+    if to_regclass('rdq.saved_value') is null then execute $rdq_files$-- Deadlines of parked tasks: see _park() in sql/lanes/order.sql.
+create table if not exists rdq.parked_deadline (
+  task_id uuid not null,
+  life integer not null,
+  give_up_at timestamptz not null,
+  primary key (task_id)
+);
+
+-- Checkpoints and return values: see sql/engine/checkpoint.sql.
+create table if not exists rdq.saved_value (
+  task_id uuid not null,
+  kind text collate "C" not null,
+  value jsonb,
+  problem text collate "C",
+  attempt_no integer,
+  saved_at timestamptz not null,
+  primary key (task_id, kind)
+) with (fillfactor = 70);
+$rdq_files$; end if;
     execute $rdq_files$-- Reshape: drops the functions of early schemas whose result is another today, since these cannot be replaced. The
 -- results of all later functions are on record in tests/surface and cannot change, so this list is final.
 --
@@ -2345,7 +2369,7 @@ $$;
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.29';
+return '0.2.30';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
@@ -4323,6 +4347,31 @@ as $$
   limit 1
 $$;
 
+-- Snoozed: how to know a snooze in the history, and when a task has waited enough. engine/snooze.sql records them.
+
+-- Tells whether an attempt ended with a snooze; never null. Views spell this out, because their readers may lack the
+-- right to call it.
+create or replace function rdq._is_snooze(outcome text, error_type text) returns boolean
+language sql immutable parallel safe
+return (outcome = 'RELEASED' and error_type = 'SNOOZED') is true;
+
+-- Returns how often a task has snoozed in a life, from the detail of its last snooze. An imported one may have any detail.
+create or replace function rdq._snoozes_in(detail jsonb) returns integer
+language sql immutable parallel safe
+return substring(detail ->> 'snoozes' collate "C" from '^[0-9]{1,9}$')::integer;
+
+-- Returns how often a task may snooze in one life. Each snooze is a row of its history.
+create or replace function rdq._max_snoozes() returns integer
+language sql immutable parallel safe
+return 1000;
+
+-- Decides whether a task is dead after a snooze, and why; null means that it is due at next_at. The count includes that
+-- snooze.
+create or replace function rdq._snooze_verdict(snoozes integer, next_at timestamptz, give_up_at timestamptz)
+returns text
+language sql immutable parallel safe
+return case when snoozes > rdq._max_snoozes() then 'EXHAUSTED' when next_at > give_up_at then 'DEADLINE' end;
+
 -- Stacks: the attempts of a queue share each long stack, which is kept for as long as one of them has it.
 --
 -- The column stack of rdq.attempt holds a short stack itself, and of any other the key: 23 characters of a hash of queue
@@ -5681,7 +5730,9 @@ select
     select rdq._spent(
       -- A failure that came with the submit has no started_at, and does not count.
       runs => count(*) filter (where attempt.outcome <> 'RELEASED' and attempt.started_at is not null),
-      releases => count(*) filter (where attempt.outcome = 'RELEASED'),
+      releases => count(*) filter (
+        where attempt.outcome = 'RELEASED' and attempt.error_type is distinct from 'SNOOZED'
+      ),
       max_releases => settings.max_releases
     ) + (lease.task_id is not null)::integer
     from rdq.attempt
@@ -5732,7 +5783,9 @@ left join lateral (
 left join lateral (
   select attempt.*
   from rdq.attempt
-  where attempt.task_id = task.id and attempt.outcome = 'FAILED'
+  where attempt.task_id = task.id
+    -- A task that has died of snoozing shows that, as its dead letter does.
+    and (attempt.outcome = 'FAILED' or attempt.error_type = 'SNOOZED' and dead.error_type = 'SNOOZED')
   order by attempt.attempt_no desc
   limit 1
 ) last_failure on true
@@ -5924,7 +5977,7 @@ return (
 --   next_no, first_no  the numbers of the next attempt, and of the first one of this life
 --   runs               attempts that a worker has started and not released
 --   rungs              the same plus a failure that came with the submit: how many steps the backoff has grown
---   releases           attempts that a worker has given back without a result
+--   releases           attempts that a worker has given back without a result, except snoozes
 --   ambiguous          runs that failed, and may have had their effect
 --   vanished           how many of the last attempts in a row ended with an expired lease
 create or replace function rdq._tally(task_id uuid, life integer, has_history boolean)
@@ -5968,12 +6021,23 @@ as $$
       min(a.attempt_no) filter (where a.life = _tally.life) as first_no,
       count(*) filter (where a.counts and a.outcome <> 'RELEASED' and a.started_at is not null) as runs,
       count(*) filter (where a.counts and a.outcome <> 'RELEASED') as rungs,
-      count(*) filter (where a.counts and a.outcome = 'RELEASED') as releases,
+      count(*) filter (where a.counts and a.outcome = 'RELEASED' and not rdq._is_snooze(a.outcome, a.error_type))
+        as releases,
       count(*) filter (where a.counts and a.error_class = 'AMBIGUOUS' and a.started_at is not null) as ambiguous,
       max(a.attempt_no) filter (where not a.counts or a.outcome <> 'LEASE_EXPIRED') as last_reported_no
     from (select a.*, a.life = _tally.life and a.extra is null as counts from rdq.attempt a) a
     where has_history and a.task_id = _tally.task_id and a.attempt_no > coalesce(s.attempt_no, 0)
   ) n
+$$;
+
+-- Returns the last attempt of a task, if that is a snooze of this life.
+create or replace function rdq._final_snooze(task_id uuid, life integer) returns setof rdq.attempt
+language sql stable
+-- Inlined. Reads one entry of attempt_pkey.
+as $$
+  select a.*
+  from (select a.* from rdq.attempt a where a.task_id = _final_snooze.task_id order by a.attempt_no desc limit 1) a
+  where a.life = _final_snooze.life and rdq._is_snooze(a.outcome, a.error_type)
 $$;
 
 -- Returns the counts of _tally() that a claim needs, for all its tickets and in their order.
@@ -6046,6 +6110,179 @@ begin
     and (handler is null or handler collate "C" = (select t.handler from rdq.task t where t.id = a.task_id))
   limit 1;
   is_unknown := is_unknown is true;
+end
+$$;
+
+-- Returns the saved values of a task. One that is older than the task is left from an earlier task with the same id,
+-- which somebody has deleted by hand.
+create or replace function rdq._saved_values(task_id uuid) returns setof rdq.saved_value
+language sql stable
+-- Inlined. Reads saved_value_pkey, and task_pkey only for a task that has a value.
+as $$
+  select s.*
+  from rdq.saved_value s
+  where s.task_id = _saved_values.task_id and (select s.saved_at >= t.created_at from rdq.task t where t.id = s.task_id)
+$$;
+
+-- Returns the saved_at to store for a value, so that _saved_values() finds it even if the clock has been set back.
+create or replace function rdq._saved_at(task_id uuid, moment timestamptz) returns timestamptz
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  return greatest(moment, (select t.created_at from rdq.task t where t.id = task_id));
+end
+$$;
+
+-- Tells whether a task has a checkpoint.
+create or replace function rdq._has_checkpoint(task_id uuid) returns boolean
+language plpgsql stable
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  return exists (select from rdq._saved_values(_has_checkpoint.task_id) s where s.kind = 'checkpoint');
+end
+$$;
+
+-- Snoozed history: how to read a history that may have a thousand snoozes in a row, without reading them all.
+--
+-- A query that goes back through attempt_pkey stops at the first snooze that it meets. If it needs what came before, it
+-- calls a function of this file. So a task that has never snoozed pays for none of them.
+--
+--   result   an attempt that was not released: it has succeeded or failed, or its lease has expired
+
+-- Tells whether an attempt is a result or a snooze. Any other release says nothing about its task.
+create or replace function rdq._is_result_or_snooze(outcome text, error_type text) returns boolean
+language sql immutable parallel safe
+return outcome <> 'RELEASED' or rdq._is_snooze(outcome, error_type);
+
+-- Returns the last result up to the attempt last_no, or null.
+create or replace function rdq._last_result(task_id uuid, last_no integer) returns rdq.attempt
+language plpgsql stable
+as $$
+begin
+  return (select a from rdq._brief_history(task_id, last_no, max_results => 1) a where a.outcome <> 'RELEASED');
+end
+$$;
+
+-- Goes back from the attempt last_no, and returns the results, and the last of each series of snoozes between them.
+create or replace function rdq._brief_history(task_id uuid, last_no integer, max_results integer)
+returns setof rdq.attempt
+language plpgsql stable rows 3
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  reached rdq.attempt;
+begin
+  while max_results > 0 and last_no > 0 loop
+    select a.* into reached from rdq.attempt a
+    where a.task_id = _brief_history.task_id and a.attempt_no <= last_no
+      and rdq._is_result_or_snooze(a.outcome, a.error_type)
+    order by a.attempt_no desc limit 1;
+    exit when not found;
+    return next reached;
+    if reached.outcome = 'RELEASED' then
+      last_no := rdq._first_in_series(reached) - 1;
+    else
+      last_no := reached.attempt_no - 1;
+      max_results := max_results - 1;
+    end if;
+  end loop;
+end
+$$;
+
+-- Returns the number of the first of the snoozes in a row that end with this one.
+create or replace function rdq._first_in_series(snooze rdq.attempt) returns integer
+language plpgsql stable
+-- Runs with the settings of _brief_history().
+as $$
+declare
+  -- Each snooze counts those of its life. So attempt_no minus that count is the same throughout a series, and smaller
+  -- in every earlier one, which allows a binary search.
+  other_attempts constant integer := snooze.attempt_no - coalesce(rdq._snoozes_in(snooze.detail), 1);
+  low integer := greatest(other_attempts, 0) + 1;
+  high integer := snooze.attempt_no;
+  -- Most lives have only one series, so the first guess is right.
+  guess integer := low;
+begin
+  while low < high loop
+    if (
+      select a.life = snooze.life and rdq._is_snooze(a.outcome, a.error_type)
+        and a.attempt_no - rdq._snoozes_in(a.detail) = other_attempts
+      from rdq.attempt a
+      where a.task_id = snooze.task_id and a.attempt_no = guess
+    ) then
+      high := guess;
+    else
+      low := guess + 1;
+    end if;
+    guess := (low + high) / 2;
+  end loop;
+  return high;
+end
+$$;
+
+-- Fatal attempt: which attempt gives a dead letter its error and its fingerprint.
+--
+-- That is its last failure or expired lease, with two exceptions. A task that dies of too many releases (UNROUTABLE)
+-- shows the last of these. One that dies of snoozing shows its last snooze, whatever it had failed of before.
+
+-- Returns the attempt of a task that dies for a reason; no row if it has none. Give the dead_at of a letter that exists
+-- already, because the extra attempts of recovery since then have left it as it was.
+-- For the death before a redrive, give the life and the time that this began: attempts before either count.
+create or replace function rdq._fatal_attempt(
+  task_id uuid, reason text, dead_at timestamptz default null,
+  before_life integer default null, before_time timestamptz default null
+) returns setof rdq.attempt
+language sql stable
+-- Inlined. Reads attempt_pkey backwards.
+as $$
+  select (fatal.attempt).*
+  from (
+    select case
+      when rdq._is_snooze(a.outcome, a.error_type) and not rdq._is_fatal_snooze(a.detail, reason)
+        then rdq._last_result(a.task_id, a.attempt_no)
+      else a::rdq.attempt
+    end
+    from (
+      select a.* from rdq.attempt a
+      where a.task_id = _fatal_attempt.task_id
+        and (before_life is null or a.life < before_life or a.finished_at < before_time)
+        and (rdq._is_result_or_snooze(a.outcome, a.error_type) or reason = 'UNROUTABLE')
+        and (dead_at is null or a.extra is null or a.finished_at <= dead_at)
+      order by a.attempt_no desc limit 1
+    ) a
+    offset 0
+  ) fatal (attempt)
+  where (fatal.attempt).task_id is not null
+$$;
+
+-- Tells whether a task that dies for a reason after a snooze with this detail dies of snoozing. It can also be
+-- EXHAUSTED by its earlier failures, if somebody has lowered max_attempts.
+create or replace function rdq._is_fatal_snooze(detail jsonb, reason text) returns boolean
+language sql immutable parallel safe
+return (reason = 'DEADLINE' or reason = 'EXHAUSTED' and rdq._snoozes_in(detail) > rdq._max_snoozes()) is true;
+
+-- Tells whether a dead letter has died of snoozing; never null. A failure whose type has that name would have a class.
+create or replace function rdq._died_of_snoozing(error_class text, error_type text) returns boolean
+language sql immutable parallel safe
+return (error_type = 'SNOOZED' and error_class is null) is true;
+
+-- Tells whether a task is a dead letter, also in the archive, that has died of snoozing.
+create or replace function rdq._is_snoozed_letter(task_id uuid) returns boolean
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  return (
+    select rdq._died_of_snoozing(d.error_class, d.error_type)
+    from rdq._all_dead d where d.task_id = _is_snoozed_letter.task_id limit 1
+  ) is true;
 end
 $$;
 
@@ -6633,7 +6870,7 @@ end
 $$;
 
 -- Outcomes: the engine leaves a note of what has ended, and a tick reads it once (incidents/observations.sql). Notes are only added, so
--- nobody waits for anybody. A first attempt that succeeds leaves none.
+-- nobody waits for anybody. A first attempt that succeeds leaves none, and nor does a snooze.
 --
 --   kind            its tasks                                       errors         ticket_at
 --   FAILED          have failed, and wait for a retry               hashed types   the last due time
@@ -6813,6 +7050,7 @@ return least(rdq._zoned_time('error.at', error ->> 'at'), moment);
 --
 --   ticket         the small row whose table is a task's state: rdq.due, rdq.lease or rdq.dead
 --   ending         an attempt that did not succeed: it FAILED, was RELEASED without a result, or its LEASE_EXPIRED
+--   snooze         a release by which a handler waits. It has no backoff, and a limit of its own (snooze.sql).
 --   life           how often the task was redriven. Each life has a new budget of max_attempts.
 --   tally          the counts of a life's attempts. They come from rdq.attempt; a task has no counter.
 --   vanished       how many leases in a row have expired. vanish_limit ends a poison task, which crashes its workers.
@@ -6958,6 +7196,8 @@ begin
       case
         when forced_reason is not null then forced_reason
         when task.is_withdrawn then 'CANCELLED'
+        when this.is_snooze then
+          rdq._snooze_verdict(rdq._snoozes_in(ending.detail), ending.not_before, ending.give_up_at)
         else rdq._verdict(
           outcome => ending.outcome,
           error_class => this.error_class,
@@ -7009,6 +7249,7 @@ begin
     cross join lateral (
       select
         case when ending.outcome = 'FAILED' then ending.error_class end as error_class,
+        rdq._is_snooze(ending.outcome, ending.error_type) as is_snooze,
         rdq._spent(
           runs => tally.runs + (ending.outcome <> 'RELEASED' and ending.started_at is not null)::integer,
           releases => tally.releases + (ending.outcome = 'RELEASED')::integer,
@@ -7024,7 +7265,7 @@ begin
     -- f. When a retry would be due: after the backoff, and not before the time that the worker has asked for.
     cross join lateral (
       select greatest(ending.not_before, moment + case
-        when this.backoff_step is null then interval '0'
+        when this.backoff_step is null or this.is_snooze then interval '0'
         else rdq._jittered(
           rdq._delay(this.backoff_step, policy.backoff_base, policy.backoff_factor, policy.backoff_cap, policy.ladder),
           policy.jitter
@@ -7088,7 +7329,11 @@ begin
   -- 5. Write the next tickets.
   if retries is not null then
     -- Only a retry that is due at once causes a NOTIFY. The worker learns the times of the others from the result.
-    perform rdq._schedule(retries, ahead => '0'), rdq._note_outcomes('FAILED', retries, errors => retry_types);
+    perform rdq._schedule(retries, ahead => '0');
+    -- Snoozes, which have no class, tell rdq.tick nothing.
+    if ('SNOOZED' = all (retry_types) and num_nonnulls(variadic retry_classes) = 0) is not true then
+      perform rdq._note_outcomes('FAILED', retries, errors => retry_types);
+    end if;
   end if;
   if deaths is not null then
     perform rdq._bury(deaths);
@@ -7251,13 +7496,9 @@ begin
     where t.id = death.task_id
     limit 1
   ) task
-  -- The last attempt that shows the cause. A release does so only if the task dies of too many releases (UNROUTABLE).
   left join lateral (
-    select a as attempt
-    from rdq.attempt a
-    where a.task_id = death.task_id and (a.outcome <> 'RELEASED' or death.reason = 'UNROUTABLE')
-    order by a.attempt_no desc
-    limit 1
+    select a::rdq.attempt as attempt
+    from rdq._fatal_attempt(death.task_id, coalesce(task.withdrawn_reason, death.reason)) a
   ) latest on true
   where death.fingerprint is null;
   if bare_deaths is not null then
@@ -7459,6 +7700,9 @@ return rdq._now() - interval '90 days';
 -- To put a letter back is no death, so it is neither counted nor announced. Only a failure that recovery would never take makes a
 -- new dead letter.
 --
+-- A snooze does not end the extra attempt: the task keeps its row, and is due again at the time that it has asked for.
+-- recovery/snoozing.sql says how recovery goes on meanwhile.
+--
 -- Nothing here waits for a tick or locks one of its rows.
 
 -- Returns the row of a task that is out for an extra attempt.
@@ -7492,6 +7736,15 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
+  -- Many letters may be out while they snooze, so a call for one task reads redriven_pkey.
+  if cardinality(task_ids) = 1 then
+    return query
+    select (o.letter).*
+    from rdq.redriven o
+    where o.task_id = any (task_ids)
+      and (o.recovery_id is not null and o.outcome is null and (o.letter).task_id is not null) is true;
+    return;
+  end if;
   -- Reads redriven_extra.
   return query
   select (o.letter).*
@@ -7510,7 +7763,12 @@ as $$
 declare
   in_a_row integer;
 begin
-  if rdq._forbids_repeat(attempt.error_class, settings.ambiguous_attempts) then
+  if rdq._is_snooze(attempt.outcome, attempt.error_type) then
+    -- _return() cancels a withdrawn letter, without a second death.
+    return case when not rdq._is_withdrawn(attempt.task_id, attempt.life) then
+      rdq._snooze_verdict(rdq._snoozes_in(attempt.detail), attempt.asked_until, attempt.life_deadline)
+    end;
+  elsif rdq._forbids_repeat(attempt.error_class, settings.ambiguous_attempts) then
     return 'AMBIGUOUS';
   elsif attempt.error_class = 'PERMANENT' and not rdq._may_be_refusal(attempt, settings) then
     return 'PERMANENT';
@@ -7537,15 +7795,25 @@ declare
   deaths rdq.dead[];
   failed rdq.redriven[];
   released rdq.redriven[];
+  snoozed rdq._ticket[];
 begin
   select
     array_agg(rdq._new_death(s.task_id, a.queue, s.life, v.verdict)) filter (where v.verdict is not null),
     array_agg(s::rdq.redriven) filter (where v.verdict is null and a.outcome <> 'RELEASED'),
-    array_agg(s::rdq.redriven) filter (where a.outcome = 'RELEASED')
-  into deaths, failed, released
+    array_agg(s::rdq.redriven)
+      filter (where v.verdict is null and a.outcome = 'RELEASED' and (next.ticket).task_id is null),
+    array_agg(next.ticket) filter (where (next.ticket).task_id is not null)
+  into deaths, failed, released, snoozed
   from unnest(sent) s
   cross join lateral (select a.* from rdq.attempt a where a.task_id = s.task_id order by a.attempt_no desc limit 1) a
-  cross join lateral (select rdq._verdict_of_extra(a, s.letter, q) from rdq.queue q where q.queue = a.queue limit 1) v (verdict);
+  cross join lateral (select rdq._verdict_of_extra(a, s.letter, q) from rdq.queue q where q.queue = a.queue limit 1) v (verdict)
+  cross join lateral (
+    select case when v.verdict is null and rdq._is_snooze(a.outcome, a.error_type) then rdq._resumed_extra(a) end
+    offset 0
+  ) next (ticket);
+  if snoozed is not null then
+    perform rdq._schedule(snoozed, ahead => '0');
+  end if;
   if deaths is not null then
     perform rdq._bury(deaths);
     deaths := rdq._as_buried(deaths);
@@ -7560,6 +7828,35 @@ begin
   from unnest(sent) s
   left join unnest(deaths) x on x.task_id = s.task_id
   left join lateral (select d.due_at from rdq.due d where d.task_id = s.task_id limit 1) d on true;
+end
+$$;
+
+-- Returns the ticket with which an extra attempt goes on after a snooze. Returns null if, while it ran, the task was
+-- withdrawn, recovery has dropped it, or a person has stopped the recovery of its cause.
+create or replace function rdq._resumed_extra(snooze rdq.attempt) returns rdq._ticket
+language plpgsql stable
+-- Runs with the settings of _conclude(). Reads only primary keys.
+as $$
+declare
+  followed_cause constant text collate "C" := (
+    select i.fingerprint from rdq.incident_record i
+    where i.incident_id = (select m.incident_id from rdq.recovery_task m where m.task_id = snooze.task_id)
+  );
+begin
+  if followed_cause is null or rdq._is_withdrawn(snooze.task_id, snooze.life) or exists (
+    select from rdq.recovery_cause c
+    where c.queue = snooze.queue and c.fingerprint = followed_cause and c.stopped_at is not null
+  ) then
+    return null;
+  end if;
+  return (
+    select rdq._new_ticket(
+      t.id, t.queue, due_at => snooze.asked_until, life => snooze.life, give_up_at => snooze.life_deadline,
+      lane_id => rdq._lane_id(t.queue, t.lane), seq => t.seq
+    )
+    from rdq.task t
+    where t.id = snooze.task_id
+  );
 end
 $$;
 
@@ -7615,7 +7912,7 @@ end
 $$;
 
 -- Returns the deadline of a task that has no live ticket, from its last attempt. Without one in this life, it is that of the
--- submit.
+-- submit, so for a parked task ask _kept_deadline() first.
 create or replace function rdq._deadline(life integer, submitted timestamptz, last rdq.attempt) returns timestamptz
 language sql immutable
 -- Only the ticket has the deadline that a redrive has given, so the attempts of later lives repeat it. In the first life, they
@@ -7774,16 +8071,37 @@ begin
 end
 $$;
 
--- Returns when a task last started, or no row if it never has. An attempt that its producer made counts as of the submit.
+-- Returns when a task last started its work from the beginning, or no row if it never has. A task that resumes did so
+-- at its first attempt, however that ended. An attempt that its producer made counts as of the submit.
 create or replace function rdq._last_start(task_id uuid, created_at timestamptz) returns setof timestamptz
 language sql stable
 -- Inlined. Reads attempt_pkey backwards.
 as $$
   select coalesce(a.started_at, _last_start.created_at)
   from rdq.attempt a
-  where a.task_id = _last_start.task_id and a.outcome <> 'RELEASED'
+  where a.task_id = _last_start.task_id and case
+    -- Spares the usual task a look at its saved values.
+    when a.attempt_no = 1 and a.outcome <> 'RELEASED' then true
+    when exists (select from rdq._saved_values(_last_start.task_id) s where s.kind in ('checkpoint', 'resumed'))
+      then a.attempt_no = 1
+    else a.outcome <> 'RELEASED' or rdq._is_snooze(a.outcome, a.error_type)
+  end
   order by a.attempt_no desc
   limit 1
+$$;
+
+-- Lets _last_start() know that a task with a key has resumed, although its handler has since cleared the checkpoint.
+create or replace function rdq._note_resumed(id uuid) returns void
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+begin
+  insert into rdq.saved_value (task_id, kind, saved_at)
+  select t.id, 'resumed', rdq._saved_at(t.id, clock_timestamp())
+  from rdq.task t
+  where t.id = _note_resumed.id and t.dedupe_key is not null
+  on conflict on constraint saved_value_pkey do update set saved_at = excluded.saved_at;
+end
 $$;
 
 -- Tells whether a task that dies for this reason takes the place of older letters of its key. It does if its own attempt has
@@ -7834,27 +8152,35 @@ begin
   return array(
     select k.id
     from (
-      select t.id, t.dedupe_key, q.queue, row_number() over (
-        partition by q.queue, t.dedupe_key
-        -- A withdrawn letter does not do the work of its replacement.
-        order by
+      select t.id, t.dedupe_key, t.queue, row_number() over line > 1 and t.is_withdrawn
+        or count(*) filter (where not t.misses_changes) over line > 0 as is_left_to_earlier
+      from (
+        select t.id, t.dedupe_key, q.queue, coalesce(t.seq, rdq._seq_at(t.created_at)) as seq,
           exists (select from rdq.withdrawal)
-            and rdq._is_withdrawn(t.id, (select x.life from rdq.dead x where x.task_id = t.id)),
-          coalesce(t.seq, rdq._seq_at(t.created_at)), t.id
-      ) as place
-      from rdq.task t
-      cross join lateral (select coalesce(to_queue collate "C", t.queue)) q (queue)
-      where t.id = any (task_ids) and t.dedupe_key is not null
+            and rdq._is_withdrawn(t.id, (select x.life from rdq.dead x where x.task_id = t.id)) as is_withdrawn,
+          exists (select from rdq.saved_value) and rdq._misses_changes(t.id, q.queue) as misses_changes
+        from rdq.task t
+        cross join lateral (select coalesce(to_queue collate "C", t.queue)) q (queue)
+        where t.id = any (task_ids) and t.dedupe_key is not null
+        offset 0
+      ) t
+      window line as (
+        partition by t.queue, t.dedupe_key
+        -- A withdrawn letter does not do the work of its replacement.
+        order by t.is_withdrawn, t.seq, t.id
+        rows between unbounded preceding and 1 preceding
+      )
     ) k
     where case when (select x.blocks and x.queue = k.queue from rdq.dead x where x.task_id = k.id) is not true then
-      k.place > 1 or rdq._is_key_held(k.queue, rdq._key_hash(k.dedupe_key))
+      k.is_left_to_earlier or rdq._is_left_to_holder(k.id, k.queue, rdq._key_hash(k.dedupe_key))
     end
   );
 end
 $$;
 
--- Tells whether a holder of a key can do the work of another task.
-create or replace function rdq._is_key_held(queue text, key_hash bytea) returns boolean
+-- Tells whether a holder of a letter's key does its work. A newer one with a checkpoint counts too, because an older
+-- payload must not undo it.
+create or replace function rdq._is_left_to_holder(letter_id uuid, queue text, key_hash bytea) returns boolean
 language plpgsql stable
 set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
@@ -7863,7 +8189,22 @@ begin
   return exists (
     select from rdq._holders(queue, key_hash) h
     where rdq._takes_work(h.task_id) and not rdq._is_withdrawn(h.task_id, (select d.life from rdq.due d where d.task_id = h.task_id))
+      and case when exists (select from rdq.saved_value) and rdq._misses_changes(h.task_id, h.queue)
+        then (select t.created_at from rdq.task t where t.id = h.task_id)
+          > (select t.created_at from rdq.task t where t.id = letter_id)
+        else true
+      end
   );
+end
+$$;
+
+-- Tells whether a later change of a task's key needs a task of its own, as it would get from a submit (join.sql).
+create or replace function rdq._misses_changes(task_id uuid, queue text) returns boolean
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  return rdq._has_checkpoint(task_id) and rdq._dedupes_waiting(array[queue]) <> '{}';
 end
 $$;
 
@@ -7879,7 +8220,7 @@ begin
   return coalesce(
     (select true from rdq.redriven r
       where r.task_id = holder and (r.recovery_id is not null and r.outcome is null and (r.letter).task_id is not null) is true limit 1),
-    (select rdq._is_unfit(d, moment) from rdq.due d where d.task_id = holder),
+    (select rdq._is_unfit(d, greatest(moment, d.due_at)) from rdq.due d where d.task_id = holder),
     (
       select case when l.expires_at <= moment and l.give_up_at <= moment then rdq._sql_session(holder) is null end
       from rdq.lease l
@@ -7948,6 +8289,7 @@ begin
   loop
     continue when not rdq._take_cancelled_call(repeated.id, repeated.queue, repeated.handler);
     delete from rdq.attempt a where a.task_id = repeated.id and a.attempt_no = 1 returning a.* into cancelled;
+    delete from rdq.saved_value s where s.task_id = repeated.id;
     delete from rdq.task t where t.id = repeated.id;
     perform rdq._collect_stacks(array[cancelled.stack]);
     perform rdq._audit(
@@ -7997,7 +8339,8 @@ $$;
 -- So the holder must not start before the joiner has committed, or it would miss what the joiner has written. The joiner
 -- locks the holder's ticket "for key share". Claims skip a locked ticket, and any number of joiners share the lock.
 --
--- A holder that cannot be locked at once may be reading its data already. The queue's dedupe_while says what happens then:
+-- A holder that cannot be locked at once may be reading its data already, and one with a checkpoint has read some of it
+-- for good. Both count as running. The queue's dedupe_while says what happens then:
 --
 --   live      the submit joins it all the same. Producers that find nothing to join compete for one row, and so get one task.
 --   waiting   the submit stores another task, under a row of its own. So it waits for nobody.
@@ -8162,7 +8505,8 @@ end
 $$;
 
 -- Keeps a waiting task from starting until this transaction has ended, by a lock on its ticket or on the task. Returns false if
--- it cannot do so at once.
+-- it cannot do so at once, or the task has a checkpoint. One statement reads both the ticket and the checkpoint,
+-- because a whole attempt may pass between two.
 create or replace function rdq._hold_back(holder uuid, by_ticket boolean, in_savepoint boolean) returns boolean
 language plpgsql
 -- Runs with the settings of _join().
@@ -8171,12 +8515,12 @@ begin
   if in_savepoint then
     return rdq._hold_back_in_savepoint(holder, by_ticket);
   elsif by_ticket then
-    perform from rdq.due d where d.task_id = holder for key share skip locked;
+    perform from rdq.due d where d.task_id = holder and not rdq._has_checkpoint(holder) for key share skip locked;
     return found;
   end if;
   -- While one holder runs, claims keep replacing the tickets of the others. If submits passed over those, they would pile up.
-  perform from rdq.task t where t.id = holder for share skip locked;
-  return found and exists (select from rdq.due d where d.task_id = holder)
+  perform from rdq.task t where t.id = holder and not rdq._has_checkpoint(holder) for share skip locked;
+  return found and exists (select from rdq.due d where d.task_id = holder and not rdq._has_checkpoint(holder))
     and exists (select from rdq.dedupe k where k.task_id = holder and k.xmax = '0' and length(k.key_hash) = 64);
 end
 $$;
@@ -8918,6 +9262,7 @@ declare
   task_lane text;
   task_seq bigint;
   submission rdq._submission;
+  snooze jsonb;
   admitted record;
 begin
   -- Half of the time of this call goes to starting plans and expressions, which PostgreSQL does anew in each
@@ -8958,6 +9303,13 @@ begin
       perform rdq._check_headers(headers);
     end if;
   else
+    -- A call that has snoozed in a guard has not failed, so only unless_running counts of its error. If it would wait
+    -- beyond its deadline, it dies there. A refusal would leave the guard's caller with work that it cannot store.
+    if error ->> 'class' = 'SNOOZED' then
+      snooze := error;
+      error := null;
+      run_at := least(coalesce(run_at, moment), deadline);
+    end if;
     submission := rdq._new_submission(
       id => coalesce(task_id, rdq.uuid_v7()), queue => queue, handler => handler, handler_version => handler_version,
       payload => payload, content_type => coalesce(content_type, 'application/octet-stream'), headers => headers,
@@ -8969,7 +9321,7 @@ begin
     perform rdq._check_task(submission, run_at, error, max_bytes);
 
     -- 3. A task that may exist already, or that comes with a failure, leaves the fast path here.
-    if rdq._guard_repeats_running_task(submission, error) then
+    if rdq._guard_repeats_running_task(submission, coalesce(error, snooze)) then
       task_id := null;
       outcome := 'running';
       return;
@@ -9083,7 +9435,8 @@ A task may run more than once, so its handler must be idempotent.
   `recover`, the letter is then `EXHAUSTED` if that error is `TRANSIENT`, or `AMBIGUOUS` and `retried`, and recovery may
   send it until `expires`. The class `CANCELLED` keeps a call that its caller has cut off, as a `CANCELLED` dead letter
   with the error type `rdq.CallCancelled`. It joins no task and blocks no lane, and a later submit with its id and
-  handler replaces it. A batch does not take this class.
+  handler replaces it. The class `SNOOZED` is for a call that only has to wait until `run_at`. No failure is stored, and
+  if the deadline comes first, the task dies then. A batch takes `SNOOZED`, though not by position, and no `CANCELLED`.
 - `task_id`: an id of your own. If a task of the queue has it already, the call returns the id and changes
   nothing, so you can safely repeat a submit. If that task was submitted with another handler or payload, the call
   is refused (RD011). Payloads are compared byte by byte; the other arguments are not compared. The id is not stored if
@@ -9579,8 +9932,20 @@ begin
       select
         g.item, g.bytes, g.place, coalesce(g.handler, g.item ->> 'handler') as handler, g.item -> 'payload' as payload,
         g.item ->> 'payload_base64' as payload_base64, coalesce(g.content_type, g.item ->> 'content_type') as content_type,
-        rdq._zoned_time('run_at', g.item ->> 'run_at') as run_at, rdq._zoned_time('give_up_at', g.item ->> 'give_up_at') as give_up_at,
-        case jsonb_typeof(g.item -> 'error') when 'object' then rdq._clip_failure(g.item -> 'error') else nullif(g.item -> 'error', 'null') end as error,
+        -- As in hand_over(), a call that has snoozed has no failure, and waits at most until its deadline.
+        case
+          when g.item -> 'error' ->> 'class' = 'SNOOZED' then least(
+            coalesce(rdq._zoned_time('run_at', g.item ->> 'run_at'), moment),
+            rdq._zoned_time('give_up_at', g.item ->> 'give_up_at')
+          )
+          else rdq._zoned_time('run_at', g.item ->> 'run_at')
+        end as run_at,
+        rdq._zoned_time('give_up_at', g.item ->> 'give_up_at') as give_up_at,
+        case
+          when g.item -> 'error' ->> 'class' = 'SNOOZED' then null
+          when jsonb_typeof(g.item -> 'error') = 'object' then rdq._clip_failure(g.item -> 'error')
+          else nullif(g.item -> 'error', 'null')
+        end as error,
         (g.item ->> 'task_id')::uuid as task_id, g.item ->> 'lane' as lane
       from unnest(items, handlers, payloads, content_types) with ordinality as g (item, handler, bytes, content_type, place)
       where case
@@ -10157,6 +10522,8 @@ declare
 begin
   for task in
     select t.*, not t.is_counted or t.life > 0 or exists (select from rdq.attempt a where a.task_id = t.task_id)
+      -- A saved value shows that work was done, even if no attempt does.
+      or exists (select from rdq._saved_values(t.task_id))
       -- A run counts on the outcome of what it has sent.
       or exists (select from rdq.redriven r where r.task_id = t.task_id) as is_kept
     from (
@@ -10541,7 +10908,12 @@ begin
       returning x.*
     )
     select array_agg(rdq._new_ticket(
-      x.task_id, x.queue, clock_timestamp(), x.life, rdq._deadline(x.life, t.give_up_at, a.last), x.lane_id, x.seq
+      x.task_id, x.queue, life => x.life, lane_id => x.lane_id, seq => x.seq,
+      -- A snooze or a Retry-After still holds.
+      due_at => greatest(clock_timestamp(), case when (a.last).life = x.life then (a.last).asked_until end),
+      give_up_at => coalesce(
+        (select k.give_up_at from rdq._kept_deadline(x.task_id, x.life) k), rdq._deadline(x.life, t.give_up_at, a.last)
+      )
     ))
     into parked
     from taken x
@@ -12394,7 +12766,7 @@ as $$
 begin
   return exists (
     select from rdq._extra(task_id, life) x where (x.letter).task_id is not null and (x.letter).blocks is not true
-  ) and (rdq._is_key_held(queue, key_hash) or rdq._is_superseded(task_id));
+  ) and (rdq._is_left_to_holder(task_id, queue, key_hash) or rdq._is_superseded(task_id));
 end
 $$;
 
@@ -13559,14 +13931,7 @@ begin
     end if;
   else
     perform rdq._check_claims(task_ids, claim_tokens);
-    -- If a claim is reported twice in one call, the second report is stale.
-    held_ids := array(
-      select case when row_number() over same_claim = 1 then lease.task_id end
-      from unnest(task_ids, claim_tokens) with ordinality as given (task_id, claim_token)
-      left join unnest(leases) lease on lease.task_id = given.task_id and lease.claim_token = given.claim_token
-      window same_claim as (partition by given.task_id, given.claim_token order by given.ordinality)
-      order by given.ordinality
-    );
+    held_ids := rdq._held_ids(task_ids, claim_tokens, leases);
   end if;
 
   -- 3. Group the leases by what was reported. A group without members is null.
@@ -13637,6 +14002,22 @@ begin
       -- _conclude() has no row for a task that somebody has deleted by hand, so that report is stale too.
       select given.held_id is null or (given.failure_no is not null and concluded.status is null) as is_stale
     ) report
+    order by given.ordinality
+  );
+end
+$$;
+
+-- Returns task_ids with a null in place of each stale claim: one that has none of the leases, or is given twice.
+create or replace function rdq._held_ids(task_ids uuid[], claim_tokens uuid[], leases rdq.lease[]) returns uuid[]
+language plpgsql stable
+-- Runs with the settings of _apply_reports() and snooze_many().
+as $$
+begin
+  return array(
+    select case when row_number() over same_claim = 1 then lease.task_id end
+    from unnest(task_ids, claim_tokens) with ordinality as given (task_id, claim_token)
+    left join unnest(leases) lease on lease.task_id = given.task_id and lease.claim_token = given.claim_token
+    window same_claim as (partition by given.task_id, given.claim_token order by given.ordinality)
     order by given.ordinality
   );
 end
@@ -13717,6 +14098,315 @@ begin
   -- This may repeat a report that has committed here, but whose wait for a synchronous standby was cancelled. The
   -- worker will not send it a third time, so this commit must wait for the standby even if it has changed nothing.
   perform rdq._await_standby();
+end
+$$;
+
+-- Snooze: a handler ends its attempt because it has to wait, and the same task is due again later.
+--
+-- The attempt is RELEASED, with the error_type SNOOZED as its mark and the new due time in asked_until. It is neither a
+-- failure nor a success, and spends neither max_attempts nor max_releases. The task keeps its id, its dedupe key and its
+-- place in a strict lane. Waiting is no third outcome: _snooze_verdict() ends it with a dead letter.
+--
+-- It locks as a report does, and a repeat is stale in the same way (report.sql).
+
+create or replace function rdq.snooze(task_id uuid, claim_token uuid, delay interval, reason text default null)
+returns table (status text, next_attempt_at timestamptz, dead_reason text, stale boolean)
+language sql security definer
+set search_path = pg_catalog, pg_temp
+as $$
+  select s.status, s.next_attempt_at, s.dead_reason, s.stale
+  from rdq.snooze_many(array[task_id], array[claim_token], array[delay], array[reason]) s
+$$;
+
+comment on function rdq.snooze(uuid, uuid, interval, text) is
+'Ends an attempt without a result, and makes the task due after `delay`. That is at most 365 days, and a negative one
+counts as zero. `reason` says what the task waits for. The result is that of `rdq.fail`.
+
+The history shows the attempt as `RELEASED`, with the `error_type` `SNOOZED`. It uses up no budget. A task may snooze
+1,000 times since its last redrive; the next snooze makes it a dead letter, as `EXHAUSTED`. So does one that would end
+after the deadline, as `DEADLINE`.
+
+Errors: RD002, RD007, 55P03.';
+
+create or replace function rdq.snooze_many(
+  task_ids uuid[],
+  claim_tokens uuid[],
+  delays interval[],
+  reasons text[] default null
+) returns table (task_id uuid, status text, next_attempt_at timestamptz, dead_reason text, stale boolean)
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+set enable_nestloop = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  leases rdq.lease[];
+  -- task_ids, with a null in place of each stale snooze.
+  held_ids uuid[];
+  endings rdq._ending[];
+  marks jsonb[];
+begin
+  perform rdq._require_anywhere('worker');
+  perform rdq._check_claims(task_ids, claim_tokens), rdq._check_snoozes(cardinality(task_ids), delays, reasons);
+
+  -- 1. Delete the leases whose tokens are right.
+  leases := rdq._take_leases(task_ids, claim_tokens);
+  held_ids := rdq._held_ids(task_ids, claim_tokens, leases);
+
+  -- 2. Note the stale snoozes in the history, and free the slots that were kept for their handlers.
+  if cardinality(leases) < cardinality(task_ids) then
+    perform
+      rdq._note_late(array_agg(given.task_id), array_agg(given.claim_token), outcomes => array_agg('RELEASED'::text)),
+      rdq._free_slots(array_agg(given.claim_token))
+    from unnest(task_ids, claim_tokens, held_ids) as given (task_id, claim_token, held_id)
+    where given.held_id is null;
+  end if;
+
+  -- 3. Let _conclude() record the others, and make each task due again or dead.
+  select
+    array_agg(rdq._end_of(held.lease, 'RELEASED', moment, failure_no => held.place, not_before => held.due_at)),
+    array_agg(rdq._snooze_mark(held.lease, held.due_at, held.reason) order by held.place)
+  into endings, marks
+  from (
+    select
+      lease::rdq.lease as lease, moment + greatest(given.delay, '0') as due_at, given.reason,
+      row_number() over () as place
+    from unnest(held_ids, delays, reasons) as given (task_id, delay, reason)
+    join unnest(leases) lease on lease.task_id = given.task_id
+  ) held;
+  return query
+  select
+    given.task_id, coalesce(concluded.status, rdq._status_for_worker(given.task_id)), concluded.next_attempt_at,
+    concluded.dead_reason, concluded.status is null as stale
+  from unnest(task_ids, held_ids) with ordinality as given (task_id, held_id)
+  left join rdq._conclude(endings, marks) concluded on concluded.task_id = given.held_id
+  order by given.ordinality;
+end
+$$;
+
+comment on function rdq.snooze_many(uuid[], uuid[], interval[], text[]) is
+'Does an `rdq.snooze` for many tasks in one call. It answers in the same order. Errors: RD002, RD007, 55P03.';
+
+-- Refuses (RD002) delays or reasons that are not one for each of the tasks, and a delay that is too long.
+create or replace function rdq._check_snoozes(tasks integer, delays interval[], reasons text[]) returns void
+language plpgsql immutable
+as $$
+declare
+  max_delay constant interval := '365 days';
+begin
+  if cardinality(delays) is distinct from tasks or cardinality(reasons) <> tasks then
+    raise sqlstate 'RD002' using
+      message = format('task_ids has %s elements, delays %s, reasons %s',
+        tasks, coalesce(cardinality(delays), 0), coalesce(cardinality(reasons), 0)),
+      hint = 'Give a delay for each task, and either a reason for each or none.';
+  elsif (max_delay >= all (delays)) is not true then
+    raise sqlstate 'RD002' using
+      message = 'the delay of a snooze is null or too long',
+      hint = format('Give an interval of at most %s days.', extract(day from max_delay));
+  end if;
+end
+$$;
+
+-- Returns what the history keeps of a snooze, in the form of a failure. The key "snoozes" of its detail counts those of
+-- this life, so that the next snooze need not read them all.
+create or replace function rdq._snooze_mark(lease rdq.lease, due_at timestamptz, reason text) returns jsonb
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  -- Reads attempt_pkey backwards.
+  snoozes constant integer := 1 + coalesce((
+    select case when a.life = lease.life then rdq._snoozes_in(a.detail) end
+    from rdq.attempt a
+    where a.task_id = lease.task_id and (a.life <> lease.life or rdq._is_snooze(a.outcome, a.error_type))
+    order by a.attempt_no desc
+    limit 1
+  ), 0);
+  why_dead constant text := case rdq._snooze_verdict(snoozes, due_at, lease.give_up_at)
+    when 'EXHAUSTED' then format('still waiting after %s snoozes', snoozes - 1)
+    when 'DEADLINE' then 'the snooze would end after the deadline'
+  end;
+begin
+  return jsonb_build_object(
+    'type', 'SNOOZED',
+    'message', rdq._clip_message(nullif(concat_ws(': ', why_dead, nullif(reason, '')), '')),
+    'detail', jsonb_build_object('snoozes', snoozes)
+  );
+end
+$$;
+
+-- Checkpoint: one JSON value in which a handler notes how far it has got, so that the next attempt goes on from there.
+--
+-- It is a row of rdq.saved_value. No transition touches that row, so it outlives failures, deaths and redrives, and a
+-- task without one costs nothing. It is users' data, like a payload: no error message or audit row quotes it.
+--
+-- Locks. A save shares a lock on its lease until it commits. That conflicts with whoever ends the lease, but not with a
+-- heartbeat. So a save either commits before the task can have another holder, or finds no lease with its claim token.
+
+create or replace function rdq.save_checkpoint(task_id uuid, claim_token uuid, checkpoint jsonb) returns void
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  held constant rdq.lease := rdq._fence(task_id, claim_token);
+begin
+  if starts_with(held.runner, 'rdq.work-') then
+    raise sqlstate 'RD002' using
+      message = 'a handler in SQL cannot save a checkpoint, because a failure rolls back all its work',
+      hint = 'Submit a task for each part of the work instead.';
+  end if;
+  perform rdq._save_value(task_id, 'checkpoint', checkpoint, held.attempt_no);
+end
+$$;
+
+comment on function rdq.save_checkpoint(uuid, uuid, jsonb) is
+'Stores how far a claimed task has got, for its later attempts. Commit the call before you go on. A null, of SQL or of
+JSON, clears the checkpoint.
+
+The value may have 64 KiB as the text of a `jsonb`, and be nested 64 deep. After an error, the last checkpoint stays.
+
+Errors: RD002, RD004 (you no longer hold the claim, so stop working), RD006 (too large), RD007, 55P03.';
+
+create or replace function rdq.load_checkpoint(task_id uuid, claim_token uuid) returns jsonb
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+-- Volatile, so that it sees the lease that the calling statement has just claimed.
+as $$
+declare
+  held record;
+begin
+  -- Reads lease_pkey and saved_value_pkey. A snapshot that shows the lease shows the saves of all earlier holders.
+  select l.queue, (select s.value from rdq._saved_values(l.task_id) s where s.kind = 'checkpoint')
+  into held
+  from rdq.lease l
+  where l.task_id = load_checkpoint.task_id and l.claim_token = load_checkpoint.claim_token;
+  if not found then
+    perform rdq._refuse_lost_claim(task_id);
+  end if;
+  perform rdq._require('worker', held.queue);
+  return held.value;
+end
+$$;
+
+comment on function rdq.load_checkpoint(uuid, uuid) is
+'Returns the checkpoint of a claimed task; null only if it has none.
+
+Errors: RD004 (you no longer hold the claim), RD007.';
+
+-- Returns the lease that has this claim token, and keeps it from ending until the caller commits. Refuses (RD004) a
+-- former holder. A worker of any queue may call it, as it may report, because the token proves its claim.
+create or replace function rdq._fence(task_id uuid, claim_token uuid) returns rdq.lease
+language plpgsql
+-- Runs with the settings of save_checkpoint().
+as $$
+declare
+  held rdq.lease;
+begin
+  if not rdq._is_owner() then
+    perform rdq._require_anywhere('worker');
+  end if;
+  -- Reads lease_pkey.
+  select l.* into held
+  from rdq.lease l
+  where l.task_id = _fence.task_id and l.claim_token = _fence.claim_token
+  for key share;
+  if not found then
+    perform rdq._refuse_lost_claim(task_id);
+  end if;
+  return held;
+end
+$$;
+
+-- Refuses (RD004) a caller whose claim token fits no lease.
+create or replace function rdq._refuse_lost_claim(task_id uuid) returns void
+language plpgsql
+as $$
+begin
+  perform rdq._require_anywhere('worker');
+  raise sqlstate 'RD004' using
+    message = format('you do not hold task %s', coalesce(task_id::text, 'null')),
+    hint = 'Stop working on it. Its attempt has ended, as by a cancel or an expired lease, or the claim token is wrong.';
+end
+$$;
+
+-- Stores a task's value of one kind, or deletes it for a null. The caller has locked the task's ticket.
+create or replace function rdq._save_value(task_id uuid, kind text, value jsonb, attempt_no integer) returns void
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+begin
+  if value is null or value = 'null' then
+    delete from rdq.saved_value s where s.task_id = _save_value.task_id and s.kind = _save_value.kind collate "C";
+    if found and kind = 'checkpoint' and attempt_no > 1 then
+      perform rdq._note_resumed(task_id);
+    end if;
+    return;
+  end if;
+  perform rdq._check_saved_value(kind, value);
+  -- No index has a column that changes, so a later save is a heap-only update.
+  insert into rdq.saved_value (task_id, kind, value, attempt_no, saved_at)
+  values (task_id, kind, value, attempt_no, rdq._saved_at(task_id, clock_timestamp()))
+  on conflict on constraint saved_value_pkey do update
+  set (value, problem, attempt_no, saved_at) = (excluded.value, null, excluded.attempt_no, excluded.saved_at);
+end
+$$;
+
+-- Marks the checkpoints that were saved since a time, for a payload or handler that a revert has taken away. To go on
+-- from one may skip work, and to clear it repeats work, so recovery leaves its letter to a person. The next save ends
+-- the doubt. The caller has locked the tickets. Returns how many it has marked.
+create or replace function rdq._doubt_checkpoints(task_ids uuid[], since timestamptz) returns bigint
+language plpgsql
+-- Runs with the settings of revert_run().
+as $$
+declare
+  marked bigint;
+begin
+  update rdq.saved_value s
+  set problem = 'it was saved during a redrive that was reverted'
+  where s.task_id = any (task_ids) and s.kind = 'checkpoint' and s.saved_at >= since;
+  get diagnostics marked = row_count;
+  return marked;
+end
+$$;
+
+-- Tells whether _doubt_checkpoints() has marked the checkpoint of a task.
+create or replace function rdq._has_doubted_checkpoint(id uuid) returns boolean
+language plpgsql stable
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  return exists (select from rdq._saved_values(id) s where s.kind = 'checkpoint' and s.problem is not null);
+end
+$$;
+
+-- Refuses a value that is too large (RD006) or nested too deeply (RD002).
+create or replace function rdq._check_saved_value(kind text, value jsonb) returns void
+language plpgsql stable
+as $$
+declare
+  max_bytes constant integer := 64 * 1024;
+  advice constant text := 'Keep the data elsewhere, and save a key or a position. Nothing was changed.';
+begin
+  if rdq._is_too_deep(value) then
+    raise sqlstate 'RD002' using message = format('the %s is nested more than 64 deep', kind), hint = advice;
+  elsif octet_length(value::text) > max_bytes then
+    raise sqlstate 'RD006' using
+      message = format('the %s has %s bytes, and the limit is %s', kind, octet_length(value::text), max_bytes),
+      hint = advice;
+  end if;
 end
 $$;
 
@@ -16083,7 +16773,8 @@ end
 $$;
 
 -- Returns due tickets for a lane that is probing or ramping up: first those that have failed least, and of these the oldest. A
--- retry that one more failure would kill comes last.
+-- retry that one more failure would kill comes last. Snoozes rank like failures, or tasks that poll could take every
+-- probe and never give an answer.
 create or replace function rdq._probes(lane_id uuid, laned_from timestamptz, moment timestamptz, most integer) returns tid[]
 language plpgsql stable
 -- Runs with the settings of claim().
@@ -16110,7 +16801,10 @@ begin
       from rdq.task t
       join rdq.queue q on q.queue = t.queue
       where t.id = c.task_id
-    ), h.rungs, c.due_at
+    ), h.rungs + coalesce((
+      select rdq._snoozes_in(a.detail) from rdq._final_snooze(c.task_id, c.life) a
+      where h.next_no - h.first_no > h.rungs
+    ), 0), c.due_at
   );
 end
 $$;
@@ -16515,6 +17209,13 @@ begin
         select f.ctid from rdq.due f where f.lane_id = head.lane_id and f.seq >= head.seq order by f.seq limit 100 for update skip locked
       ))
       returning d.*
+    ),
+    -- The deadline of a redrive would be lost with the ticket.
+    kept as (
+      insert into rdq.parked_deadline (task_id, life, give_up_at)
+      select p.task_id, p.life, p.give_up_at from parked p where p.life > 0 and p.give_up_at is not null
+      on conflict on constraint parked_deadline_pkey
+      do update set life = excluded.life, give_up_at = excluded.give_up_at
     )
     select deaths || array_agg(rdq._new_death(p.task_id, p.queue, p.life, 'BEHIND')) into deaths from parked p;
   end loop;
@@ -16523,6 +17224,16 @@ begin
   end if;
   return cardinality(deaths);
 end
+$$;
+
+-- Returns the deadline that _park() has kept for a task in this life, if any.
+create or replace function rdq._kept_deadline(task_id uuid, life integer) returns table (give_up_at timestamptz)
+language sql stable
+-- Inlined. Reads parked_deadline_pkey, but nothing for a task that was never redriven.
+as $$
+  select p.give_up_at
+  from rdq.parked_deadline p
+  where _kept_deadline.life > 0 and p.task_id = _kept_deadline.task_id and p.life = _kept_deadline.life
 $$;
 
 -- Returns the time of death up to which an unfinished bulk redrive may still send dead letters of a queue.
@@ -17466,9 +18177,13 @@ as $$
     select s.term_no, s.term,
       string_agg(p.pattern, '' order by s.place) filter (where s.is_head) as head,
       string_agg(p.pattern, '' order by s.place) filter (where not s.is_head) as tail,
-      -- Of several backslashes before an escaped first letter, all but the last may be text, as in a Windows path.
+      -- The escape of a first letter has 1, 2, 4 or 8 backslashes, because each level of JSON doubles them. Any others
+      -- before it are text, as in a Windows path.
       string_agg(
-        case s.place when 1 then regexp_replace(p.pattern, E'([:|]\\\\\\\\)[+]', E'\\1', 'g') else p.pattern end,
+        case s.place
+          when 1 then regexp_replace(p.pattern, E'([:|])(\\\\\\\\)[+]', E'\\1\\2(?:\\2(?:\\2{2}(?:\\2{4})?)?)?', 'g')
+          else p.pattern
+        end,
         '' order by s.place
       ) filter (where s.is_head) as shortest_head
     from signs s join patterns p using (sign, is_folded)
@@ -18568,7 +19283,7 @@ the last row as `after`. Each dead letter is returned once, even if new ones arr
 - `error_type` is a glob
 - `code_version`: the whole code version that the letter shows, which is that of its error. For a task that waits or
   runs, it is that of the last failure since its submit or redrive. An expired lease is a failure. A cancel is none, nor
-  is a release, unless the task dies of it (`UNROUTABLE`). A letter that recovery tries and puts back keeps its version.
+  is a release or a snooze, unless the task dies of it. A letter that recovery tries and puts back keeps its version.
 - `lane`: the whole name of a lane. Without `queue`, it matches the lanes of that name in all queues.
 - `message`: a part of the last error''s message, within the first 200 characters, which are all that a dead letter keeps.
   It is literal text, in which upper and lower case differ.
@@ -18743,6 +19458,181 @@ comment on view rdq.dead_letters is
 'The dead letters of the queues that you may see, newest first: why each task died, its last error, and how often
 it was attempted and redriven. `rdq.history(task_id)` returns all attempts, and `rdq.envelope(task_id)` the
 payload too. `redrive_id` is the bulk redrive after which the task died again, if there was one.';
+
+-- Checkpoints as people see and change them. engine/checkpoint.sql has the calls of workers.
+--
+-- Whoever may read a task's whole payload may read its saved values. The paths of the setting redact describe payloads
+-- and do not fit those values, so whoever sees redacted payloads sees none of them.
+
+create or replace function rdq.checkpoint(task_id uuid)
+returns table (checkpoint jsonb, saved_at timestamptz, attempt_no integer, redacted boolean)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  queue constant text := (select t.queue from rdq.task t where t.id = task_id);
+  id constant uuid := task_id;
+begin
+  perform rdq._require_for_task('inspector', queue, task_id);
+  redacted := not rdq._may_read_saved_values(queue);
+  return query
+  select case when not redacted then s.value end, s.saved_at, s.attempt_no, redacted
+  from rdq._saved_values(id) s
+  where s.kind = 'checkpoint';
+end
+$$;
+
+comment on function rdq.checkpoint(uuid) is
+'Returns how far a task has got, or no row if it has no checkpoint. `attempt_no` is the attempt that saved it, and null if
+a person has set it. In a queue with the setting `redact`, only admins get the value; others get null, and `redacted`.
+
+Errors: RD003, RD007.';
+
+create or replace function rdq.set_checkpoint(
+  task_id uuid,
+  checkpoint jsonb,
+  reason text default null,
+  if_life integer default null
+) returns void
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+as $$
+declare
+  task rdq.task := rdq._task(task_id, 'operator');
+  has_one constant boolean := coalesce(checkpoint <> 'null', false);
+  had_one boolean;
+begin
+  -- 1. Lock the letter, so that no redrive, recovery or purge takes it before the commit.
+  if not rdq._lock_dead_letter(task.id) then
+    perform rdq._refuse_state(task.id, case rdq._status(task.id)
+      when 'DEAD' then 'Somebody else has just changed it. Look at its checkpoint, and try again.'
+      when 'SUCCEEDED' then 'Only the checkpoint of a dead letter can be set. To do the work again, submit a new task.'
+      else 'Only the checkpoint of a dead letter can be set. Cancel the task, set its checkpoint, and redrive it.'
+    end);
+  elsif if_life <> (select d.life from rdq._all_dead d where d.task_id = task.id) then
+    perform rdq._refuse_state(task.id, 'Somebody else has redriven it since. Look at its checkpoint, and decide again.');
+  end if;
+  -- A redrive may have moved it to another queue before we had the lock.
+  task := rdq._task(task.id, 'operator');
+
+  -- 2. Store the value. It is not compared with the old one, which may be hidden from the caller.
+  had_one := rdq._has_checkpoint(task.id);
+  if had_one or has_one then
+    perform rdq._save_value(task.id, 'checkpoint', checkpoint, attempt_no => null);
+    -- A purge under an older snapshot would not see a new value, and leave it behind. This makes it fail with 40001.
+    update rdq.task t set created_at = t.created_at where t.id = task.id and not had_one;
+    perform rdq._audit(
+      'set_checkpoint', queue => task.queue, task_id => task.id, reason => reason,
+      before => jsonb_build_object('has_checkpoint', had_one), after => jsonb_build_object('has_checkpoint', has_one)
+    );
+  end if;
+end
+$$;
+
+comment on function rdq.set_checkpoint(uuid, jsonb, text, integer) is
+'Replaces the checkpoint of a dead letter, archived or not; null clears it. The task stays dead, and goes on from there
+when it is redriven or recovered. The audit records the change, but neither value. `if_life` is as for `rdq.redrive`.
+
+Errors: RD002, RD003, RD004 (the task is not dead, or was redriven since you looked), RD006, RD007, RD010.';
+
+-- Locks the ticket of a dead letter, archived or not, and waits for that. A letter that waits for an extra attempt is
+-- put back first. Returns false if the task is not dead, or its ticket was moved during the wait.
+create or replace function rdq._lock_dead_letter(id uuid) returns boolean
+language plpgsql
+as $$
+begin
+  if rdq._lock_ticket('rdq.archived', (select a.ctid from rdq.archived a where a.task_id = id), id) then
+    return true;
+  end if;
+  perform rdq._recall(array[id]);
+  return rdq._lock_ticket('rdq.dead', (select d.ctid from rdq.dead d where d.task_id = id), id);
+end
+$$;
+
+-- Tells whether the caller may read the checkpoints and return values of a queue's tasks.
+create or replace function rdq._may_read_saved_values(queue text) returns boolean
+language sql stable
+return (rdq._permitted(queue, rdq._queue_patterns('inspector')) and cardinality(rdq._hidden_paths(queue)) = 0) is true;
+
+-- Result: what a handler has returned, for whoever asks what became of its task. Django's backend uses it.
+--
+-- It is a row of rdq.saved_value, with the locks, limits and readers of a checkpoint: see engine/checkpoint.sql. A worker
+-- saves it before it reports, so that a task without one costs nothing. That attempt may still fail or lose its lease.
+-- So a value counts only if saved_value.attempt_no is the attempt that succeeded.
+
+create or replace function rdq.save_result(task_id uuid, claim_token uuid, result jsonb, problem text default null)
+returns void
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  held constant rdq.lease := rdq._fence(task_id, claim_token);
+begin
+  if problem is not null and result <> 'null' then
+    raise sqlstate 'RD002' using
+      message = 'there is both a result and a problem',
+      hint = 'Give a problem only in place of a result that cannot be stored.';
+  end if;
+  -- With a problem, this deletes what was saved before.
+  perform rdq._save_value(task_id, 'result', result, held.attempt_no);
+  if problem is not null then
+    insert into rdq.saved_value (task_id, kind, problem, attempt_no, saved_at)
+    values (
+      task_id, 'result', rdq._clip_message(problem collate "C"), held.attempt_no,
+      rdq._saved_at(task_id, clock_timestamp())
+    )
+    -- A call that its client has repeated may still be running.
+    on conflict on constraint saved_value_pkey do nothing;
+  end if;
+end
+$$;
+
+comment on function rdq.save_result(uuid, uuid, jsonb, text) is
+'Stores what the handler of a claimed task has returned. Call it before you report the success. It has the limits of
+`rdq.save_checkpoint`, and a null needs no call. If the value cannot be stored, give a null and say why in `problem`,
+without quoting it. Then report the success all the same, because a retry would repeat the work.
+
+Errors: RD002, RD004 (you no longer hold the claim), RD006 (too large), RD007, 55P03.';
+
+create or replace function rdq.result(task_id uuid)
+returns table (status text, running_since timestamptz, result jsonb, problem text, redacted boolean)
+language plpgsql stable security definer rows 1
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  id_sought constant uuid := task_id;
+  its_queue constant text := (select t.queue from rdq.task t where t.id = id_sought);
+  saved record;
+begin
+  perform rdq._require_for_task('inspector', its_queue, task_id);
+  status := (select t.status from rdq.tasks t where t.task_id = id_sought);
+  running_since := (select l.claimed_at from rdq.lease l where l.task_id = id_sought);
+  -- Reads saved_value_pkey and attempt_pkey. The success of a task is its last attempt.
+  select s.value, s.problem into saved
+  from rdq._saved_values(id_sought) s
+  where status = 'SUCCEEDED' and s.kind = 'result'
+    and s.attempt_no = (select max(a.attempt_no) from rdq.attempt a where a.task_id = id_sought);
+  redacted := found and not rdq._may_read_saved_values(its_queue);
+  if not redacted then
+    result := saved.value;
+    problem := saved.problem;
+  end if;
+  return next;
+end
+$$;
+
+comment on function rdq.result(uuid) is
+'Returns the status of a task, and what its successful attempt has returned. `result` is null until then, and if that
+attempt has saved none. `problem` says why a value could not be stored. In a queue with the setting `redact`, only
+admins get these two; others get nulls, and `redacted`. `running_since` is when a task in flight was claimed.
+
+Errors: RD003, RD007.';
 
 -- Archived letters: lists the dead letters that were put aside. actions/archive.sql moves them.
 
@@ -19011,7 +19901,7 @@ begin
   ) >= 268435456 then
     raise program_limit_exceeded;
   end if;
-  select t.status, t.attempt_count, t.redrive_count, t.next_attempt_at, t.give_up_at into state
+  select t.status, t.attempt_count, t.redrive_count, t.next_attempt_at, t.give_up_at, t.dead_reason into state
   from rdq.tasks t
   where t.task_id = task.id;
   return jsonb_build_object(
@@ -19022,7 +19912,11 @@ begin
     -- The view has no status and no life for a task whose rows somebody has deleted by hand.
     'status', coalesce(state.status, 'SUCCEEDED'), 'redrive_count', coalesce(state.redrive_count, 0),
     'attempt_count', state.attempt_count, 'next_attempt_at', state.next_attempt_at,
-    'deadline_at', case when state.status in ('PENDING', 'IN_FLIGHT') then state.give_up_at end,
+    'deadline_at', case
+      when state.status in ('PENDING', 'IN_FLIGHT') then state.give_up_at
+      when state.dead_reason = 'BEHIND'
+        then (select k.give_up_at from rdq._kept_deadline(task.id, state.redrive_count) k)
+    end,
     'dead', (
       select jsonb_build_object(
         'life', d.life, 'dead_at', d.dead_at, 'reason', d.reason, 'error_class', d.error_class, 'error_type', d.error_type,
@@ -19062,7 +19956,7 @@ comment on function rdq.envelope(uuid, boolean) is
 'Returns the whole task as one JSON object, in version 1 of the envelope: what was submitted (with the payload in base64),
 its status, every attempt, and its dead letter, if it has one. `payload` is left out unless you are an inspector of the
 queue. If some of it is hidden from you, there is also `"redacted": true`, and `withheld` names other keys that you may not
-see. `brief` leaves out the payload and the attempts, which can be large.
+see. `brief` leaves out the payload and the attempts, which can be large, and the `checkpoint` and `result`.
 
 An envelope holds at most 256 MiB, in which a stack counts for every attempt that has it. Read a larger task with `brief`,
 `rdq.payload` and `rdq.history`. Errors: RD003, 54000 (the task is too large).';
@@ -19141,6 +20035,7 @@ declare
   fields jsonb := '{}';
   withheld text[];
   origin constant rdq.origin := (select o from rdq.origin o where o.task_id = task.id);
+  saved constant jsonb := rdq._saved_fields(task.id);
 begin
   if life > 0 then
     -- The hash would confirm a guess at a hidden value, and so would the mere fact that an edit has changed something.
@@ -19161,7 +20056,33 @@ begin
   elsif origin.task_id is not null then
     withheld := withheld || 'origin'::text;
   end if;
+  if saved is not null then
+    if rdq._may_read_saved_values(task.queue) then
+      fields := fields || saved;
+    else
+      withheld := withheld || array(select k.kind from jsonb_object_keys(saved -> 'saved') k (kind) order by 1);
+    end if;
+  end if;
   return fields || case when withheld is null then '{}' else jsonb_build_object('withheld', withheld) end;
+end
+$$;
+
+-- Returns the keys checkpoint, result and saved of an envelope, or null if the task has saved nothing.
+create or replace function rdq._saved_fields(id uuid) returns jsonb
+language plpgsql stable
+-- Runs with the settings of envelope().
+as $$
+begin
+  return (
+    select coalesce(jsonb_object_agg(s.kind, s.value) filter (where s.value is not null), '{}') || jsonb_build_object(
+      'saved', jsonb_object_agg(
+        s.kind, jsonb_build_object('saved_at', s.saved_at, 'attempt_no', s.attempt_no, 'problem', s.problem)
+      )
+    )
+    from rdq._saved_values(id) s
+    where s.kind in ('checkpoint', 'result')
+    having count(*) > 0
+  );
 end
 $$;
 
@@ -19301,7 +20222,7 @@ begin
     "content_type": "string", "headers": "object", "lane": "string?", "seq": "whole number?", "max_attempts": "count?",
     "dedupe_key": "string?", "created_at": "time", "run_at": "time?", "give_up_at": "time?", "status": "string",
     "redrive_count": "count", "next_attempt_at": "time?", "deadline_at": "time?", "attempts": "array", "dead": "object?",
-    "edited": "object?", "origin": "object?", "withdrawn": "boolean?"}');
+    "edited": "object?", "origin": "object?", "withdrawn": "boolean?", "saved": "object?"}');
   perform rdq._check_kinds(format('attempts[%s].', a.ordinality - 1), a.value, '{
     "attempt_no": "count", "life": "count", "outcome": "string", "error_class": "string?", "error_type": "string?",
     "message": "string?", "stack": "string?", "runner": "string?", "code_version": "string?", "started_at": "time?",
@@ -19453,6 +20374,9 @@ declare
   status constant text := envelope ->> 'status';
   settings constant rdq.queue := rdq._queue(envelope ->> 'queue');
   lane_id constant uuid := rdq._lane_id(settings.queue, envelope ->> 'lane');
+  last_no constant integer := jsonb_array_length(envelope -> 'attempts');
+  last_life constant integer := envelope ->> 'redrive_count';
+  due_at constant timestamptz := envelope ->> 'next_attempt_at';
   letter rdq.archived;
 begin
   if status = 'IN_FLIGHT' or status = 'PENDING' and allow_pending is not true then
@@ -19465,13 +20389,15 @@ begin
   end if;
   insert into rdq.attempt (
     task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack, detail, runner, code_version,
-    started_at, finished_at, late_outcome, late_at, extra
+    started_at, finished_at, late_outcome, late_at, extra, asked_until
   )
   select
     id, a.attempt_no, a.life, settings.queue, a.outcome, a.error_class, rdq._clip_type(a.error_type), rdq._clip_message(a.message),
     rdq._store_stack(settings.queue, rdq._clip_stack(a.stack), rdq._clip_message(a.message)), rdq._clip_detail(a.detail), rdq._clip(a.runner, 960),
     rdq._clip(a.code_version, 960), a.started_at, a.finished_at, a.late_outcome, a.late_at,
-    case when a.detail ->> 'rdq_recovery' in ('probe', 'run') then a.detail ->> 'rdq_recovery' end
+    case when a.detail ->> 'rdq_recovery' in ('probe', 'run') then a.detail ->> 'rdq_recovery' end,
+    -- Keeps recovery from waking a task that snoozes.
+    case when rdq._is_snooze(a.outcome, a.error_type) and a.attempt_no = last_no and a.life = last_life then due_at end
   from jsonb_to_recordset(envelope -> 'attempts') a (
     attempt_no integer, life integer, outcome text, error_class text, error_type text, message text, stack text, detail jsonb,
     runner text, code_version text, started_at timestamptz, finished_at timestamptz, late_outcome text, late_at timestamptz
@@ -19483,13 +20409,23 @@ begin
     insert into rdq.origin (task_id, likeness, content)
     values (id, rdq._enveloped_bytes(envelope, '{origin,likeness}'), rdq._enveloped_bytes(envelope, '{origin,content}'));
   end if;
+  -- These would be left from a copy of the task that was deleted by hand.
+  delete from rdq.saved_value s where s.task_id = id;
+  if envelope #>> '{dead,reason}' = 'BEHIND' then
+    delete from rdq.parked_deadline p where p.task_id = id;
+    insert into rdq.parked_deadline (task_id, life, give_up_at)
+    select id, last_life, (envelope ->> 'deadline_at')::timestamptz where envelope ->> 'deadline_at' is not null;
+  end if;
+  if envelope ?| '{checkpoint,result,saved}' then
+    perform rdq._import_saved_value(envelope, 'checkpoint'), rdq._import_saved_value(envelope, 'result');
+  end if;
   if envelope -> 'withdrawn' = 'true' and envelope ->> 'dedupe_key' is not null then
     -- It may have been exported before it was cancelled. An open mark lets a tick see to that.
     perform rdq._mark_withdrawn(id, life => null);
   end if;
   if status = 'PENDING' then
     perform rdq._schedule(array[rdq._new_ticket(
-      id, settings.queue, (envelope ->> 'next_attempt_at')::timestamptz, (envelope ->> 'redrive_count')::integer,
+      id, settings.queue, due_at, last_life,
       (envelope ->> 'deadline_at')::timestamptz, lane_id, (envelope ->> 'seq')::bigint
     )]);
   elsif status = 'DEAD' then
@@ -19510,6 +20446,35 @@ begin
       insert into rdq.archived select (letter).*;
     end if;
   end if;
+end
+$$;
+
+-- Stores the checkpoint or the result of an envelope, if it has one. Refuses (RD002, RD006) what no worker could save.
+create or replace function rdq._import_saved_value(envelope jsonb, its_kind text) returns void
+language plpgsql
+-- Runs with the settings of import_tasks().
+as $$
+declare
+  id constant uuid := envelope ->> 'id';
+  given constant jsonb := nullif(envelope -> its_kind, 'null');
+  about constant jsonb := envelope -> 'saved' -> its_kind;
+begin
+  perform
+    rdq._check_kinds('saved.', envelope -> 'saved', jsonb_build_object(its_kind, 'object?')),
+    rdq._check_kinds(
+      format('saved.%s.', its_kind), about, '{"saved_at": "time?", "attempt_no": "count?", "problem": "string?"}'
+    ),
+    rdq._check_saved_value(its_kind, given);
+  insert into rdq.saved_value (task_id, kind, value, problem, attempt_no, saved_at)
+  select
+    id, its_kind, given,
+    case when given is null or its_kind = 'checkpoint' then rdq._clip_message(about ->> 'problem') end,
+    -- rdq.result shows only what the last attempt has saved.
+    coalesce(
+      about ->> 'attempt_no', case its_kind when 'result' then envelope #>> '{attempts,-1,attempt_no}' end
+    )::integer,
+    rdq._saved_at(id, coalesce((about ->> 'saved_at')::timestamptz, clock_timestamp()))
+  where given is not null or its_kind = 'result' and about ->> 'problem' is not null;
 end
 $$;
 
@@ -19724,13 +20689,8 @@ begin
     select
       case key when 'lane' then d.lane_id end as lane_id, d.queue, d.fingerprint, d.code_version, d.handler, d.error_type,
       count(*) as size,
-      -- Of the attempt that _bury() has taken the error from.
       case key when 'runner' then (
-        select a.runner
-        from rdq.attempt a
-        where a.task_id = d.task_id and (a.outcome <> 'RELEASED' or d.reason = 'UNROUTABLE') and (a.extra is null or a.finished_at <= d.dead_at)
-        order by a.attempt_no desc
-        limit 1
+        select a.runner from rdq._fatal_attempt(d.task_id, d.reason, d.dead_at) a
       ) end as runner
     from rdq._dead_matching(visible, patterns) d
     where not in_index or key = 'lane' and d.lane_id is not null
@@ -20974,6 +21934,9 @@ as $$
     -- The text from which it was computed is gone, and the masked one would make a cause of its own.
     when strpos(concat((a.attempt).error_type, (a.attempt).message, (a.attempt).detail ->> 'rdq_cause', rdq._stack(a.attempt)) collate "C", rdq._erasure_mark()) > 0
     then letter.fingerprint
+    -- A withdrawal has replaced the reason by which _fatal_attempt() would find the snooze.
+    when letter.reason = 'CANCELLED' and rdq._died_of_snoozing(letter.error_class, letter.error_type)
+    then letter.fingerprint
     else rdq._cause_of(letter.handler, a.attempt, letter.reason)
   end, case when exists (select from rdq.cause_note n where n.queue = letter.queue) then (
     select n.fingerprint
@@ -20981,15 +21944,7 @@ as $$
     join rdq.cause_note n on n.queue = letter.queue and n.fingerprint = f.old
   ) end
   from (
-    -- The attempt that _bury() has chosen.
-    select (
-      select a
-      from rdq.attempt a
-      where a.task_id = letter.task_id and (a.outcome <> 'RELEASED' or letter.reason = 'UNROUTABLE')
-        and (a.extra is null or a.finished_at <= letter.dead_at)
-      order by a.attempt_no desc
-      limit 1
-    ) as attempt
+    select (select a::rdq.attempt from rdq._fatal_attempt(letter.task_id, letter.reason, letter.dead_at) a) as attempt
     offset 0
   ) a
 $$;
@@ -21095,6 +22050,8 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
+  -- So many of a task's last attempts show whether it snoozes. If so, _brief_history() reads the others.
+  tail_length constant integer := 8;
   settings rdq.queue;
   latest record;
 begin
@@ -21110,7 +22067,23 @@ begin
     a.code_version, count(*), count(*) filter (where a.outcome = 'SUCCEEDED'), min(a.finished_at), max(a.finished_at),
     at_least, looked_back_to
   from unnest(latest.task_ids) l (task_id)
-  cross join lateral (select a.* from rdq.attempt a where a.task_id = l.task_id offset 0) a
+  cross join lateral (
+    select a.*, row_number() over back as place, bool_or(rdq._is_snooze(a.outcome, a.error_type)) over back as snoozes
+    from (select a.* from rdq.attempt a where a.task_id = l.task_id order by a.attempt_no desc limit tail_length) a
+    window back as (order by a.attempt_no desc rows unbounded preceding)
+  ) tail
+  cross join lateral (
+    select tail.queue, tail.outcome, tail.code_version, tail.started_at, tail.finished_at
+    union all
+    select a.queue, a.outcome, a.code_version, a.started_at, a.finished_at
+    from rdq.attempt a
+    where tail.place = tail_length and not tail.snoozes and a.task_id = l.task_id and a.attempt_no < tail.attempt_no
+    union all
+    select a.queue, a.outcome, a.code_version, a.started_at, a.finished_at
+    from rdq._brief_history(l.task_id, tail.attempt_no - 1, max_results => tail.attempt_no) a
+    where tail.place = tail_length and tail.snoozes
+    offset 0
+  ) a
   where a.queue = settings.queue and a.finished_at >= since and a.outcome <> 'RELEASED' and a.started_at is not null
     and (handler is null or handler collate "C" = (select t.handler from rdq.task t where t.id = l.task_id))
   group by a.code_version
@@ -21360,19 +22333,27 @@ return (
 -- These are views that call no function of rdq, because the reader of rdq.failures would need the right to call it.
 
 -- The tasks that a worker has declined in their last attempt: it has released them with a delay, which says that it
--- cannot run them. A release without one, as at a shutdown, counts only after max_releases attempts. incident_id names
--- the row of rdq.incident_record for the task's queue and handler. Read it by task_id.
+-- cannot run them. A release without one, as at a shutdown, counts only after max_releases attempts without a snooze.
+-- incident_id names the row of rdq.incident_record for the task's queue and handler. Read it by task_id.
 create or replace view rdq._declined as
 select
   t.id as task_id, t.queue, t.handler, a.attempt_no, a.life, a.finished_at,
   left(encode(sha256(convert_to(t.queue || ' ' || t.handler, 'UTF8')), 'hex'), 32)::uuid as incident_id
 from rdq.task t
 cross join lateral (
-  select a.attempt_no, a.life, a.outcome, a.extra, a.asked_until, a.finished_at
+  select a.attempt_no, a.life, a.outcome, a.error_type, a.extra, a.asked_until, a.finished_at
   from rdq.attempt a where a.task_id = t.id order by a.attempt_no desc limit 1
 ) a
-where a.outcome = 'RELEASED' and a.extra is null and (
-  a.asked_until > a.finished_at or a.attempt_no > (select q.max_releases from rdq.queue q where q.queue = t.queue)
+where a.outcome = 'RELEASED' and a.error_type is distinct from 'SNOOZED' and a.extra is null and (
+  a.asked_until > a.finished_at or (
+    select a.attempt_no > q.max_releases and not exists (
+      select from rdq.attempt s
+      where s.task_id = t.id and s.attempt_no >= a.attempt_no - q.max_releases
+        and s.outcome = 'RELEASED' and s.error_type = 'SNOOZED'
+      offset 0
+    )
+    from rdq.queue q where q.queue = t.queue
+  )
 );
 
 comment on view rdq._declined is 'The tasks whose last attempt a worker has released because it cannot run them.';
@@ -21385,6 +22366,7 @@ where (select i.fingerprint = 'unroutable' from rdq.incident_record i where i.in
 comment on view rdq._unroutable is 'The declined tasks of the handlers that no worker takes.';
 
 -- Returns the attempt that gives a waiting task its cause: its last release if it is unroutable, or _last_failure().
+-- A task is retrying if there is one. One that has snoozed since has none: it waits because its handler has asked to.
 create or replace function rdq._causing_attempt(task_id uuid, life integer, counts_release boolean default true)
 returns setof rdq.attempt
 language sql stable
@@ -21393,12 +22375,14 @@ as $$
   select a.*
   from (
     select a.* from rdq.attempt a
-    where a.task_id = _causing_attempt.task_id and (a.outcome <> 'RELEASED' or counts_release and a.attempt_no = (
-      select u.attempt_no from rdq._unroutable u where u.task_id = _causing_attempt.task_id
-    ))
+    where a.task_id = _causing_attempt.task_id and (
+      rdq._is_result_or_snooze(a.outcome, a.error_type) or counts_release and a.attempt_no = (
+        select u.attempt_no from rdq._unroutable u where u.task_id = _causing_attempt.task_id
+      )
+    )
     order by a.attempt_no desc limit 1
   ) a
-  where a.life = _causing_attempt.life and a.outcome <> 'SUCCEEDED'
+  where a.life = _causing_attempt.life and a.outcome <> 'SUCCEEDED' and not rdq._is_snooze(a.outcome, a.error_type)
 $$;
 
 -- Retrying: the tasks that have failed and wait for their next attempt, grouped by the causes that they would die of.
@@ -21479,7 +22463,8 @@ $$;
 comment on function rdq.retry_groups(jsonb, integer) is
 'Groups the retrying tasks by their cause, with the largest group first. A task is retrying if it is `PENDING` and its
 last attempt since the last redrive has failed or vanished; a release counts only once no worker has taken its handler
-for ten minutes. Its `fingerprint` is the one that it gets if it dies of that attempt.
+for ten minutes. Its `fingerprint` is the one that it gets if it dies of that attempt. A task that has snoozed since is
+not retrying.
 
 `filter` is that of `rdq.dlq_list`, but the keys that select only dead letters are refused: `dead_reason`, `redrive_id`
 and `task_ids`. `since` and `until` limit the time of the last failure.
@@ -21589,14 +22574,22 @@ begin
 end
 $$;
 
--- Returns the last attempt of this life that failed or vanished. A waiting task is retrying if there is one.
+-- Returns the last attempt of this life that failed or vanished, also if the task has snoozed since.
 create or replace function rdq._last_failure(task_id uuid, life integer) returns setof rdq.attempt
 language sql stable
 -- Inlined into its callers. Reads attempt_pkey backwards.
 as $$
   select a.*
   from (
-    select a.* from rdq.attempt a where a.task_id = _last_failure.task_id and a.outcome <> 'RELEASED' order by a.attempt_no desc limit 1
+    select a.* from rdq.attempt a
+    where a.task_id = _last_failure.task_id and rdq._is_result_or_snooze(a.outcome, a.error_type)
+    order by a.attempt_no desc limit 1
+  ) latest
+  cross join lateral (
+    select latest.* where latest.outcome <> 'RELEASED'
+    union all
+    select r.* from rdq._last_result(latest.task_id, latest.attempt_no) r where latest.outcome = 'RELEASED'
+    limit 1
   ) a
   where a.life = _last_failure.life and a.outcome <> 'SUCCEEDED'
 $$;
@@ -21693,20 +22686,15 @@ begin
     select
       d.task_id, d.queue, d.handler, d.lane_id, d.life, rdq._cause_of(d.handler, a, null) as fingerprint, a.error_class,
       coalesce(a.error_type, nullif(a.outcome, 'FAILED')) as error_type, left(a.message, 200) as message, a.finished_at, d.due_at,
-      d.weight / d.chance as weight, d.is_sample or d.is_thinned as is_sample, a.outcome = 'RELEASED' as is_release
+      d.weight / d.chance as weight, d.is_sample or d.is_thinned as is_sample, a.outcome = 'RELEASED' as is_release,
+      a.attempt_no
     from drawn d
     cross join lateral rdq._causing_attempt(d.task_id, d.life) a
   )
   select
     n.task_id, n.queue, n.handler, (select rdq._clip(t.lane, 1024) from rdq.task t where t.id = n.task_id), n.fingerprint,
     n.error_class, n.error_type, n.message,
-    (
-      select a.finished_at
-      from rdq.attempt a
-      where a.task_id = n.task_id and a.life = n.life and (a.outcome = 'RELEASED') = n.is_release
-      order by a.attempt_no
-      limit 1
-    ),
+    case when n.attempt_no = 1 then n.finished_at else rdq._failing_since(n.task_id, n.life, n.is_release) end,
     n.finished_at, n.due_at, h.held_by, n.weight, n.is_sample
   from named n
   cross join lateral rdq._hold_reason(n.queue, n.lane_id) h (held_by)
@@ -21714,6 +22702,36 @@ begin
     and (not filter ? 'fingerprints' or n.fingerprint = any (
       (select rdq._selected_fingerprints(filter, array_agg(n.fingerprint), array_agg(n.task_id)) from named n)::text[]
     ));
+end
+$$;
+
+-- Returns when a retrying task first failed in a life or, with is_release, was first released. If it had snoozed before
+-- that, only the attempts since its last snooze count.
+create or replace function rdq._failing_since(task_id uuid, life integer, is_release boolean) returns timestamptz
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+#variable_conflict use_variable
+declare
+  after_no integer := 0;
+  earliest record;
+begin
+  -- Reads attempt_pkey forwards. There is a second round only after a snooze.
+  loop
+    select a.finished_at, rdq._is_snooze(a.outcome, a.error_type) as is_snooze into earliest
+    from rdq.attempt a
+    where a.task_id = task_id and a.attempt_no > after_no and a.life = life
+      and ((a.outcome = 'RELEASED') = is_release or rdq._is_snooze(a.outcome, a.error_type))
+    order by a.attempt_no limit 1;
+    exit when earliest.is_snooze is not true;
+    select a.attempt_no into after_no from rdq.attempt a
+    where a.task_id = task_id and rdq._is_snooze(a.outcome, a.error_type) order by a.attempt_no desc limit 1;
+  end loop;
+  return earliest.finished_at;
 end
 $$;
 
@@ -21837,20 +22855,32 @@ end
 $$;
 
 -- Returns the attempt that gives a task its fingerprint: the last, unless that is an extra one which has left a dead letter as
--- it was.
+-- it was. A snooze counts only if the task has died of it.
 create or replace function rdq._defining_failure(task_id uuid) returns setof rdq.attempt
 language sql stable
 -- Inlined into its callers. Reads attempt_pkey backwards.
 as $$
-  select a.*
-  from rdq.attempt a
-  where a.task_id = _defining_failure.task_id and a.outcome <> 'RELEASED' and (a.extra is null or (
-    select (d.error_type, d.message) is distinct from (coalesce(a.error_type, nullif(a.outcome, 'FAILED')), left(a.message, 200))
-    from rdq.dead d
-    where d.task_id = a.task_id
-  ) is not true)
-  order by a.attempt_no desc
-  limit 1
+  select (defining.attempt).*
+  from (
+    select case
+      when a.outcome = 'RELEASED' and not rdq._is_snoozed_letter(a.task_id)
+        then rdq._last_result(a.task_id, a.attempt_no)
+      else a::rdq.attempt
+    end
+    from (
+      select a.* from rdq.attempt a
+      where a.task_id = _defining_failure.task_id and rdq._is_result_or_snooze(a.outcome, a.error_type)
+        and (a.extra is null or (
+          select (d.error_type, d.message)
+            is distinct from (coalesce(a.error_type, nullif(a.outcome, 'FAILED')), left(a.message, 200))
+          from rdq.dead d
+          where d.task_id = a.task_id
+        ) is not true)
+      order by a.attempt_no desc limit 1
+    ) a
+    offset 0
+  ) defining (attempt)
+  where (defining.attempt).task_id is not null
 $$;
 
 -- Returns the name of the cause whose members have this form.
@@ -22589,12 +23619,14 @@ cross join lateral (
   cross join lateral (
     select a.* from rdq.attempt a
     where a.task_id = d.task_id and (
-      a.outcome <> 'RELEASED' or a.attempt_no = (select u.attempt_no from rdq._unroutable u where u.task_id = d.task_id)
+      a.outcome <> 'RELEASED' or a.error_type = 'SNOOZED'
+      or a.attempt_no = (select u.attempt_no from rdq._unroutable u where u.task_id = d.task_id)
     )
     order by a.attempt_no desc limit 1
   ) a
   cross join lateral (select rdq._retry_fingerprint(a.task_id) collate "C" as fingerprint offset 0) p
   where d.queue between q.queue and q.queue and d.has_history and a.life = d.life and a.outcome <> 'SUCCEEDED'
+    and (a.outcome = 'RELEASED' and a.error_type = 'SNOOZED') is not true
 ) f
 where (select rdq._queue_patterns('viewer')) is null
   or q.queue like any ((select rdq._queue_patterns('viewer'))::text[]);
@@ -22938,11 +23970,22 @@ begin
         select t.queue, t.handler, t.lane, t.headers ? 'rdq.event' as is_event from rdq.task t where t.id = d.task_id limit 1
       ) t
       left join lateral (
-        select a as last from rdq.attempt a
-        where a.task_id = d.task_id and a.finished_at <= d.at and (a.outcome <> 'RELEASED' or d.kind in ('FAILED', 'UNROUTABLE')
-          or d.kind = 'SEEN'
-            and a.attempt_no = (select u.attempt_no from rdq._unroutable u where u.task_id = d.task_id))
-        order by a.attempt_no desc limit 1
+        -- As in _fatal_attempt(). Only the note of a death has its reason, so for another the dead letter is asked.
+        select case
+          when not rdq._is_snooze(a.outcome, a.error_type) or d.kind = 'FAILED'
+            or rdq._is_fatal_snooze(a.detail, d.kind) or rdq._is_snoozed_letter(a.task_id) then a::rdq.attempt
+          when d.error is not null or a.extra is not null then rdq._last_result(a.task_id, a.attempt_no)
+        end as last
+        from (
+          select a.* from rdq.attempt a
+          where a.task_id = d.task_id and a.finished_at <= d.at and (
+            rdq._is_result_or_snooze(a.outcome, a.error_type) or d.kind in ('FAILED', 'UNROUTABLE')
+            or d.kind = 'SEEN'
+              and a.attempt_no = (select u.attempt_no from rdq._unroutable u where u.task_id = d.task_id)
+          )
+          order by a.attempt_no desc limit 1
+        ) a
+        offset 0
       ) z on true
       where (d.is_needed or d.place <= sample) and t.queue = settings.queue
       order by d.task_id, (z.last).attempt_no, d.died_at, d.kind
@@ -22952,16 +23995,32 @@ begin
       select k.*, a.attempt
       from task k
       cross join lateral (
-        select a as attempt from rdq.attempt a
-        where a.task_id = k.task_id and a.outcome in ('FAILED', 'LEASE_EXPIRED') and a.attempt_no = any (array(
-          select generate_series(greatest((k.last).attempt_no - 9, 2), (k.last).attempt_no)
-          union all select 1
-          union all select max(o.attempt_no) from rdq.attempt o
-          where (k.last).attempt_no > 10 and o.task_id = k.task_id and o.attempt_no < (k.last).attempt_no and o.extra is null
-        ))
+        select unnest(case
+          when bool_or(a.outcome = 'RELEASED') then rdq._failures_among_snoozes(k.last, array_agg(a::rdq.attempt))
+          else array_agg(a::rdq.attempt)
+        end) as attempt
+        from (
+          select a.* from rdq.attempt a where (k.last).attempt_no > 10 and a.task_id = k.task_id and a.attempt_no = 1
+          union all
+          select own.*
+          from (
+            select a.* from rdq.attempt a
+            where (k.last).attempt_no > 10 and a.task_id = k.task_id and a.attempt_no < (k.last).attempt_no
+              -- Without statistics, the planner takes "is null" for rare, and would read the whole history.
+              and num_nonnulls(a.extra) <> 1
+            order by a.attempt_no desc limit 1
+          ) own
+          where own.attempt_no between 2 and (k.last).attempt_no - 10
+          union all
+          select a.* from rdq.attempt a
+          where a.task_id = k.task_id and a.attempt_no between (k.last).attempt_no - 9 and (k.last).attempt_no
+          offset 0
+        ) a
+        where a.outcome in ('FAILED', 'LEASE_EXPIRED') or rdq._is_snooze(a.outcome, a.error_type)
         offset 0
       ) a
-      where (k.last).outcome <> 'RELEASED' and (k.fingerprint is null or (a.attempt).attempt_no < (k.last).attempt_no)
+      where ((k.last).outcome <> 'RELEASED' or (k.last).error_type = 'SNOOZED' and k.fingerprint is not null)
+        and (k.fingerprint is null or (a.attempt).attempt_no < (k.last).attempt_no)
     ),
     printed (place, attempt, fingerprint) as (
       select unnest(f.places), unnest(f.attempts), unnest(rdq._causes_of(f.handlers, f.attempts)) collate "C"
@@ -22989,6 +24048,10 @@ begin
   loop
     latest := seen.last;
     failure := seen.failure;
+    -- An earlier life that ends with a snooze may have been cancelled. Only a death by snoozing has left an incident.
+    if failure.outcome = 'RELEASED' and not seen.is_last then
+      continue when not exists (select from rdq.incident_record i where i.incident_id = seen.incident_id);
+    end if;
 
     observation.incident_id := seen.incident_id;
     observation.destination := seen.destination;
@@ -23026,6 +24089,33 @@ begin
     observations := array_append(observations, observation);
   end loop;
   return observations;
+end
+$$;
+
+-- Returns the attempts that show the causes of a task which has snoozed: the failures among some sampled attempts,
+-- those that snoozes have kept out of that sample, and each snooze with which an earlier life has ended.
+create or replace function rdq._failures_among_snoozes(latest rdq.attempt, sampled rdq.attempt[]) returns rdq.attempt[]
+language plpgsql stable
+-- Runs with the settings of _observations().
+as $$
+declare
+  -- As many as _observations() reads of any other task.
+  most_results constant integer := 10;
+begin
+  return array(
+    select distinct on ((h.attempt).attempt_no) h.attempt
+    from (
+      select a::rdq.attempt, a.life < lead(a.life) over (order by a.attempt_no)
+      from rdq._brief_history(latest.task_id, latest.attempt_no, most_results) a
+      union all select unnest(sampled), false
+    ) h (attempt, ends_life)
+    where case (h.attempt).outcome
+      when 'SUCCEEDED' then false
+      when 'RELEASED' then h.ends_life
+      -- A death by snoozing does not show that an earlier error goes on.
+      else latest.outcome <> 'RELEASED'
+    end
+  );
 end
 $$;
 
@@ -23947,8 +25037,12 @@ begin
   from (
     select a.code_version, a.started_at, a.outcome
     from (select distinct l.id from unnest(latest) l (id)) l
-    cross join lateral (select a.* from rdq.attempt a where a.task_id = l.id and a.outcome <> 'RELEASED' order by a.attempt_no desc limit 1) a
-    where a.started_at is not null and known.handler = (select t.handler from rdq.task t where t.id = l.id)
+    cross join lateral (
+      select a.* from rdq.attempt a
+      where a.task_id = l.id and rdq._is_result_or_snooze(a.outcome, a.error_type) order by a.attempt_no desc limit 1
+    ) a
+    where a.started_at is not null and a.outcome <> 'RELEASED'
+      and known.handler = (select t.handler from rdq.task t where t.id = l.id)
     union all (
       -- Old code may have failed after the new had started. Once it is gone, the new version counts from now.
       select r.code_version, case when known.old_runners = 0 then clock_timestamp() else r.started_at end, null
@@ -24247,7 +25341,7 @@ begin
   where a.task_id = cause_kind.task_id and a.outcome in ('FAILED', 'LEASE_EXPIRED') and (a.extra is null or a.finished_at <= died_at)
   order by a.attempt_no desc limit 1;
   if not found or its_queue is null or not rdq._permitted(its_queue, patterns)
-    or exists (select from rdq._unroutable u where u.task_id = cause_kind.task_id)
+    or exists (select from rdq._unroutable u where u.task_id = cause_kind.task_id) or rdq._is_snoozed_letter(task_id)
   then
     return null;
   end if;
@@ -24267,8 +25361,8 @@ comment on function rdq.cause_kind(uuid) is
 - `REFUSAL`: an answer such as 401 or 404, which may be the fault of the destination, of your address or key, or of the task
 - `OTHER`: anything else, such as a bug or a bad payload
 
-It is null for a task that has never failed, whose handler no worker takes, that does not exist, or that you may not
-see. Errors: RD007.';
+It is null for a task that has never failed, whose handler no worker takes, that has died of snoozing, that does not
+exist, or that you may not see. Errors: RD007.';
 
 -- Decides how a cause stands in a lane. cause_standing() lists the codes.
 create or replace function rdq._decide_finding(known rdq._evidence, moment timestamptz) returns text
@@ -24634,7 +25728,10 @@ language plpgsql stable
 -- Runs with the settings of its callers.
 as $$
 begin
-  return (select count(*) from unnest(incident.retrying) r (id) where (select true from rdq.due d where d.task_id = r.id));
+  return (
+    select count(*) from unnest(incident.retrying) r (id)
+    where (select not exists (select from rdq._final_snooze(d.task_id, d.life)) from rdq.due d where d.task_id = r.id)
+  );
 end
 $$;
 
@@ -24783,8 +25880,8 @@ begin
 end
 $$;
 
--- Returns a line that asks for a person, or null: for a denial or a certificate. With judges_error, also for any
--- error that is no outage, since "rdq keeps trying" would read as if that healed by itself.
+-- Returns a line that asks for a person, or null: for a denial, a certificate or a death by snoozing. With
+-- judges_error, also for any error that is no outage, since "rdq keeps trying" would read as if that healed by itself.
 create or replace function rdq._hint_for_chat(incident rdq.incident_record, judges_error boolean) returns text
 language plpgsql stable
 -- Runs with the settings of its callers. Reads attempt_pkey backwards.
@@ -24792,6 +25889,7 @@ as $$
 begin
   return (
     select case
+      when rdq._is_snooze(a.outcome, a.error_type) then E'\nWhat its handler waited for did not come in time.'
       when rdq._is_denial(a) then E'\nCredentials or billing may need a person.'
       when rdq._has_bad_certificate(a) then E'\nA certificate may need a person.'
       when judges_error and (a.error_class = 'PERMANENT' or not incident.blames_destination)
@@ -24909,10 +26007,15 @@ begin
   with incident as materialized (
     select i.*, rdq._still_retrying(i) as waiting, l.most,
       (select count(*) from rdq._incident_letters(i, l.most) d where d.blocks or not rdq._is_superseded(d.task_id))
-        -- A letter has no row in rdq.dead while it is the probe.
+        -- A letter has no row in rdq.dead while it is the probe, or snoozes in its extra attempt.
         + (
-          select count(*) from rdq.redriven o
-          where i.state = 'PROBING' and o.redrive_id = i.incident_id and o.outcome is null and (o.letter).task_id is not null
+          select count(*)
+          from (
+            select from rdq.redriven o
+            where i.state in ('PROBING', 'RESTING') and o.recovery_id = i.incident_id and o.outcome is null
+              and (o.letter).task_id is not null
+            limit l.most
+          ) o
         ) as dead,
       (select count(*) from (select from rdq.recovery_task m where m.incident_id = i.incident_id and m.due_at is not null limit l.most) m)
         as followed,
@@ -25689,7 +26792,7 @@ create or replace function rdq._worker_name(runner text) returns text
 language sql immutable
 return case when runner like 'rdq.work-%' then 'rdq.work' else runner end;
 
--- Returns the workers that have run some tasks since a time, and not released them.
+-- Returns the workers that have run some tasks since a time, and not declined them. A snooze shows the handler too.
 create or replace function rdq._takers(task_ids uuid[], since timestamptz)
 returns table (handler text, runner text, at timestamptz)
 language sql stable
@@ -25700,7 +26803,8 @@ as $$
   cross join lateral (
     (
       select a.runner, a.started_at from rdq.attempt a
-      where a.task_id = g.id and a.outcome in ('SUCCEEDED', 'FAILED') order by a.attempt_no desc limit 1
+      where a.task_id = g.id and (a.outcome in ('SUCCEEDED', 'FAILED') or rdq._is_snooze(a.outcome, a.error_type))
+      order by a.attempt_no desc limit 1
     )
     union all (
       -- A worker that declines a task holds it too, but only for a moment.
@@ -25731,6 +26835,7 @@ as $$
   cross join lateral (
     select min(a.finished_at) as first_at, array_agg(distinct rdq._worker_name(a.runner)) as runners from rdq.attempt a
     where a.task_id = g.id and a.outcome = 'RELEASED' and a.finished_at >= incident.began_at
+      and not rdq._is_snooze(a.outcome, a.error_type)
   ) r
   where (select (t.queue, t.handler) = (incident.queue, incident.handler) from rdq.task t where t.id = g.id)
 $$;
@@ -28311,7 +29416,7 @@ declare
     cross join lateral (
       select d as ticket from rdq.due d
       -- A task that was selected as unroutable goes even if its handler is back by now.
-      where d.task_id = g.id and (exists (select from rdq._last_failure(d.task_id, d.life))
+      where d.task_id = g.id and (exists (select from rdq._causing_attempt(d.task_id, d.life, counts_release => false))
         or (select x.life from rdq._declined x where x.task_id = d.task_id) = d.life)
       for update skip locked
     ) d
@@ -28600,7 +29705,12 @@ language sql stable
 -- Inlined. It finds letters as _letters_among() does, if its caller has the same settings.
 as $$
   select t.queue, coalesce(
-    (select coalesce((select 'retrying' from rdq._last_failure(d.task_id, d.life)), 'waiting') from rdq.due d where d.task_id = t.id),
+    (
+      select coalesce(
+        (select 'retrying' from rdq._causing_attempt(d.task_id, d.life, counts_release => false)), 'waiting'
+      )
+      from rdq.due d where d.task_id = t.id
+    ),
     (select 'running' from rdq.lease l where l.task_id = t.id),
     (select 'dead' from rdq.dead d where d.task_id between t.id and t.id order by d.task_id limit 1),
     (select 'archived' from rdq.archived a where a.task_id between t.id and t.id order by a.task_id limit 1),
@@ -29277,7 +30387,9 @@ begin
       or rdq._lock_ticket('rdq.due', (select d.ctid from rdq.due d where d.task_id = task.id), task.id);
   end loop;
   select d.* into ticket from rdq.due d where d.task_id = task.id and status = 'PENDING';
-  if exists (select from rdq._causing_attempt(ticket.task_id, ticket.life)) then
+  if exists (select from rdq._causing_attempt(ticket.task_id, ticket.life))
+    or exists (select from rdq._final_snooze(ticket.task_id, ticket.life))
+  then
     next_attempt_at := coalesce((rdq._bring_forward(array[task.id]))[1].due_at, ticket.due_at);
   elsif rdq._scheduled_ahead(ticket, clock_timestamp()) is not null then
     next_attempt_at := coalesce((rdq._correct_due_times(array[task.id]))[1].due_at, ticket.due_at);
@@ -29299,8 +30411,9 @@ $$;
 comment on function rdq.retry_now(uuid, text) is
 'Makes a retrying task due now, and wakes the workers. Its budget, its deadline and its place in a strict lane stay as
 they are, so if it fails again, it is one attempt closer to its death. A task that is due already stays as it is. The
-task''s own `retry_after` is cut short like any backoff. A task that has not failed is accepted if it waits only because
-the clock was ahead when it was submitted or redriven; `rdq.correct_times` repairs all of those.
+task''s own `retry_after` is cut short like any backoff, and so is a snooze. Another task that has not failed is
+accepted if it waits only because the clock was ahead when it was submitted or redriven; `rdq.correct_times`
+repairs all of those.
 
 `held_by` is `queue_paused`, `paused` or `breaker` if the task cannot start even so. `rdq.resume_queue` and
 `rdq.resume_lane` end these.
@@ -29725,6 +30838,12 @@ begin
       with origin as (delete from rdq.origin o where o.task_id = any (dead || succeeded))
       delete from rdq.trip p where p.task_id = any (dead || succeeded);
     end if;
+    if exists (select from rdq.saved_value) then
+      delete from rdq.saved_value s where s.task_id = any (dead || succeeded);
+    end if;
+    if exists (select from rdq.parked_deadline) then
+      delete from rdq.parked_deadline p where p.task_id = any (dead || succeeded);
+    end if;
     delete from rdq.edited e where e.task_id = any (dead || succeeded);
     with gone as (
       delete from rdq.task t where t.id = any (dead || succeeded) returning t.id, t.dedupe_key is not null as has_key
@@ -30044,6 +31163,9 @@ language sql stable
 return coalesce(
   case
     when letter.reason = 'CANCELLED' then 'cancelled'
+    -- An earlier failure is not its cause.
+    when rdq._died_of_snoozing(letter.error_class, letter.error_type)
+      then case letter.reason when 'DEADLINE' then 'deadline' else 'no_failure' end
     -- _verdict_of_extra() has put it back as it was.
     when failure.extra is not null and failure.finished_at > letter.dead_at then null
     -- It may kill workers.
@@ -30102,7 +31224,10 @@ begin
       case when t.has_key then rdq._is_withdrawn(g.id, l.life) end as is_withdrawn,
       t.has_key and (settings.lane_order <> 'strict' or t.lane is null) and (x.letter).task_id is not null as may_be_stale,
       coalesce((x.letter).dead_at, (o.own).finished_at) as since,
-      case when d.life is not null then d.give_up_at else least(rdq._deadline(l.life, t.give_up_at, f.failure), (
+      case when d.life is not null then d.give_up_at else least(coalesce(
+        (select k.give_up_at from rdq._kept_deadline(g.id, l.life) k where (x.letter).reason = 'BEHIND'),
+        rdq._deadline(l.life, t.give_up_at, f.failure)
+      ), (
         -- The first attempt has the expiry that its sender gave the work. It binds recovery also after a redrive has failed.
         select a.life_deadline from rdq.attempt a
         where (x.letter).life > 0 and a.task_id = g.id and a.attempt_no = 1 and (a.life = 0 and a.extra is null) is true
@@ -30142,10 +31267,16 @@ begin
     end,
     why.obstacle, t.handler::text, t.lane_id, t.life, t.seq, t.give_up_at, t.since, t.letter, t.due_at, t.failure, t.own
   from task t
+  left join lateral (
+    select a.asked_until, a.life = t.life and rdq._is_snooze(a.outcome, a.error_type) as is_snooze, a.extra
+    from rdq.attempt a where a.task_id = t.id and t.life is not null order by a.attempt_no desc limit 1
+  ) latest on true
   cross join lateral (
     select coalesce(
       case when t.life is null then 'gone' when t.is_withdrawn then 'withdrawn' end,
       'source_' || rdq._left_out(goes_back, t.noted, t.letter, t.failure),
+      -- Its own attempt has snoozed since its failure, so it is no longer retrying.
+      case when latest.is_snooze and latest.extra is null and (t.letter).task_id is null then 'no_failure' end,
       rdq._recovery_exclusion(
         settings, t.letter, t.failure, is_recent => t.since >= oldest, is_late => t.give_up_at <= moment,
         may_have_happened => settings.ambiguous_attempts = 1 and exists (
@@ -30156,12 +31287,12 @@ begin
       ),
       case
         when t.may_be_stale and rdq._is_superseded(t.id) then 'superseded'
+        when (t.letter).life > 0 and rdq._has_doubted_checkpoint(t.id) then 'checkpoint'
         -- It runs, or is about to.
         when t.is_out or (t.letter).task_id is null and (t.due_at > moment + interval '1 second') is not true
           then 'under_way'
-        -- A release may have asked for a delay too.
-        when (select a.asked_until from rdq.attempt a where a.task_id = t.id order by a.attempt_no desc limit 1)
-          > moment or (t.failure).asked_until > moment then 'retry_after'
+        -- A release or a snooze may have asked for a delay too.
+        when latest.asked_until > moment or (t.failure).asked_until > moment then 'retry_after'
         when t.id in (
           select w.id
           from rdq._runs_of_people(settings.queue) r
@@ -30279,6 +31410,11 @@ begin
   moved := moved || rdq._take_letters(array(select s.task_id from unnest(sent) s where (s.letter).task_id is not null));
   if moved = '{}' then
     return moved;
+  end if;
+  if run_id is null then
+    -- If this task has snoozed as an earlier probe, nobody may have read how that ended.
+    delete from rdq.redriven o
+    where o.task_id = any (moved) and (o.redrive_id = sent[1].redrive_id and o.outcome is not null) is true;
   end if;
   insert into rdq.redriven select s.* from unnest(sent) s where s.task_id in (select unnest(moved));
   perform rdq._schedule(array(select t from unnest(tickets) t where t.task_id in (select unnest(moved))));
@@ -31129,7 +32265,7 @@ begin
         least(stride * count(*) filter (where t.span > interval '0' and t.span < short), run.matched) as short_span,
         least(stride * count(*) filter (
           where t.dedupe_key is not null and (d.blocks and d.queue = coalesce(run.to_queue, d.queue)) is not true
-            and rdq._is_key_held(coalesce(run.to_queue, d.queue), rdq._key_hash(t.dedupe_key))
+            and rdq._is_left_to_holder(d.task_id, coalesce(run.to_queue, d.queue), rdq._key_hash(t.dedupe_key))
         ), run.matched) as key_held,
         least(stride * count(*) filter (where t.withdrawn_at > rdq._overrules_until(run)), run.matched) as withdrawn,
         least(stride * count(*) filter (where t.withdrawn_at <= rdq._overrules_until(run)), run.matched) as overruled
@@ -31242,11 +32378,12 @@ declare
   sample constant uuid[] := array(
     select d.task_id from rdq._letters_of(run, criteria, task_ids) d where run.patch is not null order by uuid_hash_extended(d.task_id, 0) limit 1000
   );
+  of_checkpoints constant text[] := rdq._checkpoint_warnings(run, criteria, task_ids);
 begin
   if run.patch is null then
-    return '{}';
+    return of_checkpoints;
   end if;
-  return array(
+  return of_checkpoints || array(
     with patched as (
       select f.field, f.value from rdq._field_values(jsonb_build_object('$', run.patch)) f
       where f.type <> 'null' and f.field not like '%[*]'
@@ -31273,6 +32410,46 @@ begin
       group by s.field
       having count(distinct s.value) > 1
     )
+  );
+end
+$$;
+
+-- Warns of checkpoints that were saved for another payload or handler than their tasks will have.
+create or replace function rdq._checkpoint_warnings(run rdq.run, criteria jsonb, task_ids uuid[]) returns text[]
+language plpgsql stable
+-- Runs with the settings of _edit_warnings().
+as $$
+begin
+  if num_nonnulls(run.patch, run.edit, run.to_handler) = 0 then
+    return array(
+      select rdq._doubted_checkpoints_in_words(count(*))
+      from rdq._letters_of(run, criteria, task_ids) d
+      where exists (select from rdq.saved_value) and d.life > 0 and rdq._has_doubted_checkpoint(d.task_id)
+      having count(*) > 0
+    );
+  end if;
+  -- No sample, which could miss the one mailing among many letters.
+  return array(
+    select count(*) || rdq._inflected(
+      ' {has|have} a checkpoint, which is kept: {it goes|they go} on from there, and may skip work that this edit adds '
+      'or changes; to start again, clear the checkpoint first', count(*)
+    )
+    from rdq._letters_of(run, criteria, task_ids) d
+    cross join lateral rdq._saved_values(d.task_id) s
+    where exists (select from rdq.saved_value) and s.kind = 'checkpoint'
+    having count(*) > 0
+  );
+end
+$$;
+
+-- Warns of so many tasks whose checkpoints are in doubt; null for none.
+create or replace function rdq._doubted_checkpoints_in_words(tasks bigint) returns text
+language plpgsql stable
+as $$
+begin
+  return nullif(tasks, 0) || rdq._inflected(
+    ' {has|have} a checkpoint from a redrive with another payload or handler, and may skip work: set or clear it '
+    'before you redrive {the task|them}', tasks
   );
 end
 $$;
@@ -31844,6 +33021,9 @@ $$;
 -- Slow start earns its speed, as a connection does in TCP: an unfixed bug meets ten tasks, and a good fix doubles the speed with
 -- every round trip. In a broker's source a success takes minutes, so each allows ten more. Only released calls ask for a trial.
 --
+-- A task that snoozes has proved nothing, and may still fail, so a trial waits for it. A slow start sends another in its
+-- place, or ten long waits would hold up all the rest. _places_of_snoozes() limits what a bug behind a snooze can meet.
+--
 -- A resume begins a new round, which has earned nothing yet. A slow start sends new first tasks, then the rest, and last what was
 -- failing or dead, so that a few hopeless tasks cannot halt every round. Where an order is kept, those have to come first.
 
@@ -31893,6 +33073,36 @@ create or replace function rdq._window_size(run rdq.run) returns bigint
 language sql immutable
 return case when not run.is_open then run.window_first + coalesce(run.window_growth, 0) * run.round_succeeded end;
 
+-- Counts the places in a slow start's window that are free while their tasks snooze.
+create or replace function rdq._places_of_snoozes(run rdq.run) returns bigint
+language plpgsql
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  -- Beyond so many tasks out, only successes make room.
+  most_out constant integer := 100;
+  moment constant timestamptz := clock_timestamp();
+begin
+  if run.window_growth is null or (rdq._window_size(run) < most_out) is not true then
+    return 0;
+  end if;
+  -- Reads redriven_undecided. The tasks of earlier rounds have no place in this one.
+  return (
+    select least(count(*), most_out - rdq._window_size(run))
+    from (
+      select o as sent from rdq.redriven o
+      where o.redrive_id = run.run_id and o.outcome is null and (o.sent_at < run.round_began_at) is not true
+      limit most_out
+    ) o
+    cross join lateral (select d.due_at from rdq.due d where d.task_id = (o.sent).task_id limit 1) d
+    where case when d.due_at > moment then rdq._has_snoozed(o.sent) end
+  );
+end
+$$;
+
 -- Returns how many tasks a run may take now, and what limits that; null if only max_tasks does. held is that of _pressure().
 create or replace function rdq._room_in(run rdq.run, held bigint, max_tasks integer, out tasks bigint, out limit_by text)
 language plpgsql
@@ -31907,6 +33117,7 @@ begin
     limit_by := 'window';
     return;
   end if;
+  held := held + rdq._places_of_snoozes(run);
   select greatest(l.tasks, 0), l.code into tasks, limit_by
   from (
     values
@@ -32048,7 +33259,9 @@ begin
   run.is_open := how = 'open';
   delete from rdq.batch b where b.run_id = run.run_id and b.fate is null and b.state = 'again';
   if how = 'on trial' then
-    perform rdq._bring_forward(array(select f.task_id from rdq._failing_again(run.run_id, null) f), run.per_second);
+    perform rdq._bring_forward(array(
+      select f.task_id from rdq._failing_again(run.run_id, null) f where not rdq._is_snoozing(f.task_id)
+    ), run.per_second);
   elsif how = 'slowly' and not run.is_recovery then
     -- Reads dead_by_redrive. Both parts have one snapshot, so a task that dies meanwhile is in one of them.
     perform rdq._add_batch(run.run_id, rdq._end_place(run.run_id, at_front => run.in_order), 'again', array(
@@ -32066,7 +33279,7 @@ end
 $$;
 
 -- Starts tasks of an earlier round again: redrives those that are dead, and makes those that wait due. It leaves what somebody
--- else has redriven, cancelled or archived since, and letters whose edit was undone.
+-- else has redriven, cancelled or archived since, tasks that snooze, and letters whose edit was undone.
 create or replace function rdq._send_again(run rdq.run, task_ids uuid[]) returns rdq.run
 language plpgsql
 set enable_seqscan = off
@@ -32085,6 +33298,7 @@ declare
     select g.id
     from unnest(task_ids) g (id)
     where (select true from rdq.redriven o where o.task_id = g.id and (o.redrive_id = run.run_id and o.outcome is null) is true limit 1)
+      and not rdq._is_snoozing(g.id)
   );
   sent constant record := rdq._send_letters(rdq._unedited(run), array(select d.task_id from unnest(letters) d));
   revived constant integer := coalesce(cardinality(sent.moved), 0);
@@ -32101,6 +33315,16 @@ begin
   run.round_sent := run.round_sent + revived + hurried;
   run.backlog := run.backlog + revived + hurried;
   return run;
+end
+$$;
+
+-- Tells whether a task is PENDING after a snooze.
+create or replace function rdq._is_snoozing(task_id uuid) returns boolean
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  return exists (select from rdq.due d, rdq._final_snooze(d.task_id, d.life) where d.task_id = _is_snoozing.task_id);
 end
 $$;
 
@@ -32536,19 +33760,67 @@ begin
   -- Reads redriven_undecided, where those that were sent first mostly come first.
   for task in
     select
-      o.task_id, (select a.finished_at from rdq._last_failure(o.task_id, o.life) a) >= greatest(run.round_began_at, o.sent_at) as fails,
+      o.task_id, rdq._is_snooze(latest.outcome, latest.error_type) as has_snoozed,
+      case
+        when latest.outcome not in ('RELEASED', 'SUCCEEDED') then latest.finished_at
+        -- No need to read a long row of snoozes if a failure would have ended the extra attempt, or if they are all
+        -- the attempts of this life.
+        when latest.outcome is null or run.is_recovery then null
+        when (
+          select a.life < o.life from rdq.attempt a
+          where a.task_id = o.task_id and a.attempt_no = latest.attempt_no - rdq._snoozes_in(latest.detail)
+        ) then null
+        else (select a.finished_at from rdq._last_failure(o.task_id, o.life) a)
+      end >= greatest(run.round_began_at, o.sent_at) as fails,
       (select l.expires_at from rdq.lease l where l.task_id = o.task_id) >= rdq._sent_from() as is_at_broker
     from rdq.redriven o
+    left join lateral (
+      select a.* from rdq.attempt a where a.task_id = o.task_id order by a.attempt_no desc limit 1
+    ) latest on latest.life = o.life
     where o.redrive_id = run.run_id and o.outcome is null
   loop
     if task.fails then
       failing := array_append(failing, task.task_id);
-    elsif task.is_at_broker is not true then
+    elsif task.is_at_broker is not true and not task.has_snoozed then
       untried := untried + 1;
       exit when untried > 1000;
     end if;
   end loop;
   return failing;
+end
+$$;
+
+-- Tells whether a task has snoozed since it was sent. It may be due or running again.
+create or replace function rdq._has_snoozed(sent rdq.redriven) returns boolean
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  return exists (select from rdq._final_snooze(sent.task_id, sent.life) a where a.finished_at >= sent.sent_at);
+end
+$$;
+
+-- Tells whether a run has long sent nothing, and all its undecided tasks have snoozed. A run of recovery then ends,
+-- and leaves them out: its incidents send no probe meanwhile, and the "within" of their other tasks runs out.
+create or replace function rdq._is_stalled_by_snoozes(run rdq.run) returns boolean
+language plpgsql
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  -- The next run begins with a small window again, so tasks that poll for some minutes must not end this one.
+  longest_wait constant interval := '1 hour';
+begin
+  if rdq._undecided(run) = 0 or run.sent_at > clock_timestamp() - longest_wait then
+    return false;
+  end if;
+  -- Reads redriven_undecided.
+  return not exists (
+    select from rdq.redriven o where o.redrive_id = run.run_id and o.outcome is null and not rdq._has_snoozed(o)
+  ) and exists (select from rdq.redriven o where o.redrive_id = run.run_id and o.outcome is null);
 end
 $$;
 
@@ -32625,6 +33897,7 @@ declare
   own_actor constant text := current_setting('rdq.actor', true);
   waited_for constant text := run.state_code;
   pressure record;
+  has_waited_enough boolean;
 begin
   run := rdq._count_outcomes(run);
   if run.state <> 'RUNNING' then
@@ -32651,7 +33924,16 @@ begin
   elsif run.state_code = 'dead_head' then
     run.state_code := 'lanes';
   end if;
-  if run.state = 'RUNNING' and not rdq._has_pending(run.run_id) and not rdq._may_halt_yet(run) then
+  has_waited_enough := run.state = 'RUNNING' and run.is_recovery and rdq._is_stalled_by_snoozes(run);
+  if has_waited_enough and rdq._has_pending(run.run_id) then
+    run.state := 'CANCELLED';
+    run.state_code := 'snoozing';
+    run.state_reason := 'it has waited long for tasks that have snoozed';
+    run.finished_at := clock_timestamp();
+    perform rdq._announce_run(run);
+  elsif has_waited_enough
+    or run.state = 'RUNNING' and not rdq._has_pending(run.run_id) and not rdq._may_halt_yet(run)
+  then
     run.state := 'DONE';
     run.state_code := null;
     run.state_reason := null;
@@ -33176,6 +34458,7 @@ declare
   sent uuid[];
   fates jsonb := '[]';
   counts rdq.run;
+  doubted bigint;
 begin
   if run.finished_at is null then
     run := rdq._steer(run, 'cancel', reason collate "C");
@@ -33218,7 +34501,8 @@ begin
   where f.tasks > 0;
   reverted := coalesce((skipped_why -> 'done')::bigint, 0);
   skipped := greatest(run.done - reverted, 0);
-  skipped_why := coalesce(skipped_why - 'done', '{}');
+  doubted := skipped_why -> 'doubted';
+  skipped_why := coalesce(skipped_why - 'done' - 'doubted', '{}');
   if skipped > rdq._sum(skipped_why) then
     skipped_why := skipped_why || jsonb_build_object(
       case when run.edit is null then 'dead' else 'changed' end,
@@ -33229,6 +34513,7 @@ begin
   perform rdq._saved(run);
   summary := concat_ws('; ',
     case reverted when 0 then 'nothing was reverted' else reverted || rdq._inflected(' {task was|tasks were} taken back', reverted) end,
+    rdq._doubted_checkpoints_in_words(doubted),
     nullif(run.succeeded, 0) || rdq._inflected(' {has|have} succeeded, which cannot be undone', run.succeeded),
     (skipped_why ->> 'running') || rdq._inflected(' {is|are} running, so revert again when {it has|they have} ended', (skipped_why -> 'running')::bigint),
     (skipped_why ->> 'dead') || rdq._inflected(' {has|have} died again, and {stays|stay} where {it|they} died', (skipped_why -> 'dead')::bigint),
@@ -33248,9 +34533,12 @@ from you. It works in one transaction, and stops after half of the session''s `s
 can call it again; that were `reverted` before; that are `dead` again and had no edit; that were `retrying` before, and have failed again; and that somebody
 has `changed` since. So only the last edit of a task can be undone, and only while the audit has it.
 
+A checkpoint stays. If it was saved for the payload or handler that is taken back, `summary` warns of that, and recovery
+leaves the letter to you.
+
 Errors: RD003, RD004 (the run is no redrive), RD010.';
 
--- Reverts some tasks of a redrive, and counts them by their fate.
+-- Reverts some tasks of a redrive, and counts them by their fate. Those that are 'doubted' are also 'done'.
 create or replace function rdq._take_back(run rdq.run, task_ids uuid[], patterns text[], reason text)
 returns table (fate text, queue text, tasks bigint)
 language plpgsql
@@ -33265,6 +34553,7 @@ declare
   deaths rdq.dead[];
   backoffs rdq._ticket[];
   untouched uuid[];
+  unedited uuid[];
 begin
   perform rdq._recall(task_ids) where not run.is_recovery;
   for task in
@@ -33286,6 +34575,9 @@ begin
     continue when verdict is null;
     fates := fates || verdict;
     queues := queues || task.queue;
+    if verdict = 'done' and run.edit is not null and not task.was_parked then
+      unedited := unedited || task.id;
+    end if;
     continue when verdict <> 'done' or task.is_dead;
     if (task.sent).route ? 'seconds_left' then
       backoffs := backoffs || rdq._new_ticket(
@@ -33309,6 +34601,10 @@ begin
   perform rdq._schedule(backoffs, ahead => '0') where backoffs is not null;
   perform rdq._bury(deaths) where deaths is not null;
   perform rdq._put_back_letters(run, unrun) where unrun is not null;
+  return query
+  select 'doubted', null, rdq._doubt_checkpoints(
+    unedited || array(select o.task_id from unnest(unrun) o where (o.letter).handler <> run.to_handler), run.began_at
+  );
   return query select f.fate, f.queue, count(*) from unnest(fates, queues) f (fate, queue) group by 1, 2;
 end
 $$;
@@ -33514,20 +34810,12 @@ begin
         where t.id = k.task_id
         limit 1
       ) t
-      -- As in _bury(), a release counts only if releases were the cause.
       left join lateral (
-        select a as attempt
-        from rdq.attempt a
-        where a.task_id = k.task_id and a.life = k.life and (a.outcome <> 'RELEASED' or k.reason = 'UNROUTABLE')
-        order by a.attempt_no desc
-        limit 1
+        select a::rdq.attempt as attempt from rdq._fatal_attempt(k.task_id, k.reason) a where a.life = k.life
       ) latest on true
       left join lateral (
-        select a as attempt
-        from rdq.attempt a
-        where a.task_id = t.sent_id and (a.life < k.life or a.finished_at < began_at) and (a.outcome <> 'RELEASED' or k.reason = 'UNROUTABLE')
-        order by a.attempt_no desc
-        limit 1
+        select a::rdq.attempt as attempt
+        from rdq._fatal_attempt(t.sent_id, k.reason, before_life => k.life, before_time => began_at) a
       ) earlier on true
       cross join lateral (select rdq._cause_of(t.handler, latest.attempt, k.reason) offset 0) c (fingerprint)
     )
@@ -33661,7 +34949,11 @@ set plan_cache_mode = force_generic_plan
 as $$
   select
     t.run_id, t.verb, t.state, w.code,
-    nullif(concat_ws('; ', coalesce(rdq._wait_in_words(w.code), r.state_reason), nullif(r.reverted, 0) || ' taken back by a revert'), ''),
+    nullif(concat_ws(
+      '; ', coalesce(rdq._wait_in_words(w.code), r.state_reason),
+      case when w.code in ('window', 'outcomes') then rdq._snoozes_in_words(r) end,
+      nullif(r.reverted, 0) || ' taken back by a revert'
+    ), ''),
     t.matched, t.done, t.matched - t.done - t.skipped,
     t.skipped, r.skipped_why, r.left_out, t.succeeded, t.died, t.cancelled, t.undecided, rdq._window_size(r), h.held_up_by,
     rdq.cause_name(t.filter), s.*, o.*, t.state <> 'RUNNING' and (t.state <> 'DONE' or t.undecided = 0),
@@ -33712,6 +35004,7 @@ comment on function rdq.run_status(uuid) is
 - `state_code`, `state_reason`: why it does not go on, as a code and a sentence. A running one waits for `window`, `pace`, `workers`,
   `lanes`, `queue_paused`, `locks`, `outcomes` or `no_tick`. A halted one has `too_many_failing`, `too_many_died`, `behind_dead`,
   `in_doubt`, `target_gone`, `trial_failed` or `trial_cancelled`. After a pause or cancel, the sentence is the operator''s reason.
+  For `window` and `outcomes`, it also counts the tasks that snooze, among 200.
 - `skipped_why`: `changed` by somebody else; `key_held`, because a live task has the dedupe key; `no_span`, because the task was submitted
   after its own deadline; `withdrawn` by its producer; `out_of_order`; or `blocking` a strict lane
 - `max_out`: how many tasks its window lets out, or null if that is open
@@ -33729,6 +35022,7 @@ comment on function rdq.run_status(uuid) is
 - `edit`, `patch`: how it edits payloads. The patch is shown as a payload would be.
 - `options`: those of `rdq.start_run`, and `recovery` if no person has started it. Such a run gives each task one attempt, and counts it as
   `died` if that fails. Where another would halt, it is `CANCELLED` with that `state_code`, and its recovery rests.
+  The code is `snoozing` if snoozes have filled its window for an hour.
 
 Errors: RD003.';
 
@@ -33746,6 +35040,30 @@ return case code
   when 'locks' then 'it waits for tasks that another transaction has locked'
   when 'no_tick' then 'no worker has continued it for a minute: start one, or call rdq.tick'
 end;
+
+-- Says how many tasks of a run wait for the end of a snooze, or returns null.
+create or replace function rdq._snoozes_in_words(run rdq.run) returns text
+language plpgsql stable
+-- Runs with the settings of run_status(). Reads redriven_undecided.
+as $$
+declare
+  most_tasks constant integer := 200;
+begin
+  return (
+    select concat(
+      case when rdq._undecided(run) > most_tasks then 'at least ' end, count(*),
+      rdq._inflected(' of them {snoozes, and|snooze, and the next} is due at ', count(*)),
+      rdq._utc_minute(min(d.due_at))
+    )
+    from (
+      select o as sent from rdq.redriven o where o.redrive_id = run.run_id and o.outcome is null limit most_tasks
+    ) o
+    cross join lateral (select d.due_at from rdq.due d where d.task_id = (o.sent).task_id limit 1) d
+    where case when d.due_at > statement_timestamp() then rdq._has_snoozed(o.sent) end
+    having count(*) > 0
+  );
+end
+$$;
 
 -- Counts the tasks of a redrive that their lane or queue holds back, by cause: among 200 that it has sent, or else among the
 -- next 200.
@@ -34359,7 +35677,11 @@ begin
     insert into rdq.recovery_task select t.* from unnest(tasks) t;
     perform rdq._begin_recovery(t.incident_id, every, min(t.due_at), max(a.asked_until))
     from unnest(tasks) t
-    left join lateral (select a.asked_until from rdq.attempt a where a.task_id = t.task_id order by a.attempt_no desc limit 1) a on true
+    -- A Retry-After holds the whole incident, but a snooze only its own task.
+    left join lateral (
+      select a.asked_until from rdq.attempt a
+      where a.task_id = t.task_id and not rdq._is_snooze(a.outcome, a.error_type) order by a.attempt_no desc limit 1
+    ) a on true
     where t.due_at is not null
     group by t.incident_id;
   end if;
@@ -34492,6 +35814,10 @@ declare
 begin
   if task_ids = '{}' then
     return;
+  end if;
+  if not have_succeeded then
+    -- Nothing else would put back a task that snoozes, so it is followed until that has been done.
+    task_ids := array(select unnest(task_ids) except select unnest(rdq._recall_snoozed(task_ids)));
   end if;
   with dropped as (
     delete from rdq.recovery_task m where m.task_id = any (task_ids)
@@ -34649,6 +35975,7 @@ as $$
 declare
   incident rdq.incident_record;
 begin
+  perform rdq._read_late_probes(incident_ids);
   for incident in
     update rdq.incident_record i
     set state = null, stream_id = null, probe_at = null, (announced_at, review_at) = (
@@ -34696,7 +36023,10 @@ declare
       where o.sent_at > passed_until or (select true from rdq.lease l where l.task_id = o.task_id)
     ))
     from rdq.incident_record i
-    cross join lateral (select o.* from rdq.redriven o where o.redrive_id = i.incident_id and o.outcome is null limit 1) o
+    cross join lateral (
+      select o.* from rdq.redriven o
+      where o.redrive_id = i.incident_id and o.outcome is null and not rdq._has_snoozed(o) limit 1
+    ) o
     where i.queue = state.queue and i.state = 'PROBING'
   );
   stream rdq.probe_stream;
@@ -34762,6 +36092,7 @@ begin
     select
       count(*) as tasks, min(m.due_at) filter (where m.is_wanted) as due_at, array_agg(c.task_id) filter (where not m.is_wanted) as dropped,
       array_agg(c.task_id) filter (where (m.since, m.failed_at) <> (c.since, (c.failure).finished_at) and c.verdict = 'now') as changed,
+      array_agg(c.task_id) filter (where c.obstacle in ('under_way', 'retry_after')) as waiting,
       array_agg(c.task_id order by m.due_at, m.lot) filter (where c.verdict = 'now' and m.may_go and (c.task_id = head or not is_strict))
         as ready
     into next
@@ -34792,6 +36123,7 @@ begin
     end;
     perform rdq._await_turn(incident);
   end if;
+  perform rdq._defer_snoozed(next.waiting, every) where next.waiting is not null;
   perform rdq._unfollow(next.dropped) where next.dropped is not null;
   -- A revert leaves no note, and a flood may have hidden one.
   perform rdq._note_again(incident.queue, 'MOVED', next.changed) where next.changed is not null;
@@ -34845,11 +36177,16 @@ declare
   proven uuid[] := '{}';
 begin
   for incident in select i.* from rdq.incident_record i where i.queue = state.queue and i.state = 'PROBING' loop
-    continue when exists (select from rdq.redriven o where o.redrive_id = incident.incident_id and o.outcome is null);
+    continue when exists (
+      select from rdq.redriven o
+      where o.redrive_id = incident.incident_id and o.outcome is null and not rdq._has_snoozed(o)
+    );
+    -- There is no outcome if the probe has snoozed, and there may be several if earlier ones had.
     with ended as (delete from rdq.redriven o where o.redrive_id = incident.incident_id and o.outcome is not null returning o.*)
     select e.outcome, m.backoff, case when m.failed_at > e.sent_at then m.failed_at end as failed_at into probe
     from ended e
-    left join lateral (select m.* from rdq.recovery_task m where m.task_id = e.task_id limit 1) m on true;
+    left join lateral (select m.* from rdq.recovery_task m where m.task_id = e.task_id limit 1) m on true
+    order by e.outcome = 'SUCCEEDED' desc, e.sent_at desc;
     if probe.outcome = 'SUCCEEDED' then
       state.spare_probes := least(state.spare_probes + 2, 100);
       update rdq.incident_record i set state = 'PROVEN'
@@ -34889,6 +36226,103 @@ begin
     perform rdq._await_turn(incident, pause - (moment - least(probe.failed_at, moment)), failures);
   end loop;
   return state.spare_probes;
+end
+$$;
+
+-- Snoozing: a task that snoozes keeps its extra attempt (engine/extra.sql), but recovery does not wait for it.
+--
+-- Its incident rests as after a probe that was released, or when the others of its run have ended, and may then send
+-- other tasks. A run whose window is full of snoozes ends after a while (actions/judge.sql). So an incident in any
+-- state may have tasks out that have snoozed. No tick polls those of one that rests:
+--
+--   the task succeeds                     if it was a probe, that proves the incident      _read_late_probes()
+--   it fails                              it is put back, and gets its next delay          follow.sql
+--   "within" ends, or the setting goes    it is put back                                   _recall_snoozed()
+--   a person stops the recovery           it is put back                                   _recall_stopped()
+--
+-- A task that was put back is not sent again before its snooze is over (_eligibility()).
+
+-- Moves those of the tasks that have snoozed back in their incident's line, so that they hide no task that could go.
+-- They get a look as often as in an outage, because a cancel or a purge leaves their rows in rdq.recovery_task.
+create or replace function rdq._defer_snoozed(task_ids uuid[], every interval) returns void
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+begin
+  update rdq.recovery_task m
+  set due_at = (
+    select greatest(moment, least(a.asked_until, moment + rdq._hourly_backoff() * every))
+    from rdq._final_snooze(m.task_id, m.life) a
+  )
+  where m.task_id = any (task_ids)
+    and (m.due_at < moment and (select true from rdq._final_snooze(m.task_id, m.life))) is true;
+end
+$$;
+
+-- Handles the probes that have snoozed, and ended when their incidents no longer waited for them. After a success, one
+-- that rests is PROBING again, for _read_probes(). Any other such outcome tells it nothing new, and is deleted.
+create or replace function rdq._read_late_probes(incident_ids uuid[]) returns void
+language plpgsql
+-- Runs with the settings of its callers. Reads redriven_uncounted.
+as $$
+declare
+  probe record;
+begin
+  for probe in
+    select o.task_id, o.life, o.redrive_id, o.outcome,
+      (select i.state from rdq.incident_record i where i.incident_id = o.redrive_id)
+    from rdq.redriven o
+    where o.redrive_id = any (incident_ids) and o.outcome is not null
+  loop
+    if probe.outcome = 'SUCCEEDED' and probe.state = 'RESTING' then
+      update rdq.incident_record i set state = 'PROBING' where i.incident_id = probe.redrive_id;
+    elsif probe.state is distinct from 'PROBING' then
+      delete from rdq.redriven o where (o.task_id, o.life, o.redrive_id) = (probe.task_id, probe.life, probe.redrive_id);
+    end if;
+  end loop;
+end
+$$;
+
+-- Puts back those of the tasks whose extra attempts have snoozed. Returns the ones that stay out, because they run or
+-- are locked.
+create or replace function rdq._recall_snoozed(task_ids uuid[]) returns uuid[]
+language plpgsql
+-- Runs with the settings of _unfollow(). Reads redriven_pkey.
+as $$
+declare
+  snoozed constant uuid[] := array(
+    select o.task_id
+    from rdq.redriven o
+    where o.task_id = any (task_ids) and (o.recovery_id is not null and o.outcome is null and rdq._has_snoozed(o)) is true
+  );
+begin
+  return array(select unnest(snoozed) except select unnest(rdq._recall(snoozed)));
+end
+$$;
+
+-- Puts back what waits for an extra attempt, in the causes of a queue whose recovery was stopped since a time.
+create or replace function rdq._recall_stopped(queue text, since timestamptz) returns void
+language plpgsql
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  -- Reads redriven_extra.
+  perform rdq._recall(array(
+    select o.task_id
+    from rdq.recovery_cause c
+    cross join lateral (
+      select i.incident_id from rdq.incident_record i where i.fingerprint = c.fingerprint and i.queue = c.queue offset 0
+    ) i
+    cross join lateral (
+      select o.task_id from rdq.redriven o where o.recovery_id = i.incident_id and o.outcome is null offset 0
+    ) o
+    where c.queue = _recall_stopped.queue collate "C" and c.stopped_at >= since
+  ));
 end
 $$;
 
@@ -34975,7 +36409,11 @@ begin
     from (
       select m.* from rdq.recovery_task m where m.incident_id = r.incident_id order by m.due_at, m.lot limit 10000 / cardinality(recoveries)
     ) m
+    -- Tasks that have snoozed may still be out.
     where rdq._may_go(m, has_news => true)
+      and m.task_id not in (
+        select o.task_id from rdq.redriven o where o.recovery_id = r.incident_id and o.outcome is null
+      )
   ) m
   where not rdq._recovery_is_stopped(r);
   perform rdq._await_turn(r, '0', 0) from unnest(recoveries) r where (r.incident_id = any (senders)) is not true;
@@ -35012,12 +36450,19 @@ begin
       when u.settled_at is not null then true
       -- A lane that is through does not wait for the slow ones of its run.
       when u.state in ('DONE', 'CANCELLED') or u.state_code in ('lanes', 'outcomes') then
-        (select true from rdq.redriven o where o.recovery_id = r.incident_id and o.outcome is null limit 1) is null
+        (
+          select true from rdq.redriven o
+          where o.recovery_id = r.incident_id and o.outcome is null and not rdq._has_snoozed(o) limit 1
+        ) is null
         and (u.state = 'CANCELLED' or (
           select true from rdq.batch b where b.run_id = r.run_id and b.lane_id = r.destination and b.waits_for is not null limit 1
         ) is null)
     end
   loop
+    perform rdq._defer_snoozed(array_agg(o.task_id), every)
+    from rdq.redriven o
+    where o.recovery_id = (ended.recovery).incident_id and o.outcome is null
+    having count(*) > 0;
     perform rdq._await_turn(
       ended.recovery, case when ended.has_more then '0' else ended.ended_at + rdq._rest(every, 0) - clock_timestamp() end, 0
     );
@@ -35146,10 +36591,15 @@ begin
     where i.is_unwanted or o.was_at < oldest and (o.letter).task_id is not null
     limit 1000
   ));
+  -- An incident that rests may have tasks out that snooze. The margin is for one that was locked at the last look.
+  perform rdq._recall_stopped(state.queue, since => state.looked_at - interval '1 minute');
   expired := array(
     select m.task_id
-    from (select m.task_id from rdq.recovery_task m where m.queue = state.queue and m.since < oldest order by m.since limit most) m
-    where not rdq._is_out(m.task_id)
+    from (
+      select m.task_id, m.life from rdq.recovery_task m
+      where m.queue = state.queue and m.since < oldest order by m.since limit most
+    ) m
+    where not rdq._is_out(m.task_id) or (select rdq._has_snoozed(o) from rdq._extra(m.task_id, m.life) o)
   );
   if expired <> '{}' then
     -- Without the setting, nothing counts as given up.
@@ -35328,6 +36778,8 @@ begin
     from rdq.incident_record r
     where r.queue = stop_recovery.queue collate "C" and r.state <> 'RESTING' and r.fingerprint = any (fingerprints collate "C")
   ) s;
+  -- Tasks that snooze may be out for an earlier probe or run.
+  perform rdq._recall_stopped(queue, since => statement_timestamp());
 end
 $$;
 
@@ -36931,15 +38383,65 @@ as $$
 declare
   problem text;
 begin
-  if rdq._temporary_objects() <@ kept or rdq._try_to_drop(kept) is null then
+  if rdq._temporary_objects() <@ kept then
     return;
   end if;
-  problem := rdq._try_to_drop_as_owner(kept);
+  -- Then all stay, because a table may need its sequence or the type of a column.
+  problem := 'a PL/pgSQL variable has the type ' || rdq._pinned_type(kept);
+  if problem is null and rdq._try_to_drop(kept) is not null then
+    problem := rdq._try_to_drop_as_owner(kept);
+  end if;
   if problem is not null then
     -- Not an error: the table may be "on commit drop", which no catalogue shows.
     raise warning 'rdq: the next task may see a temporary object of this one: %', problem
-      using hint = 'Let the handler drop what it creates.';
+      using hint = 'Let the handler drop or empty what it creates.';
   end if;
+end
+$$;
+
+-- Returns a temporary type or table that is not kept, but that a function needs for the rest of the session; or null.
+-- PL/pgSQL looks up the type of a variable once, and no command makes it forget. Only a row that is never assigned as a
+-- whole outlives its type. No catalogue has the variables, so this reads the declarations.
+create or replace function rdq._pinned_type(kept oid[]) returns text
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  comments constant text := E'--[^\n]*|/[*]([^*]|[*]+[^*/])*[*]+/';
+  declare_section constant text := E'\\mdeclare\\M(.*?)\\mbegin\\M';
+  -- The variable, its type, and then brackets or a first value, if any. It does not match the type of a column.
+  declaration constant text :=
+    E'^\\s*(\\w+)\\s+(?:constant\\s+)?(?:pg_temp[.])?"?(\\w+)\\M"?(?:%rowtype)?\\s*([^.%"\\s].*)?$';
+  leftover record;
+begin
+  for leftover in
+    select t.typname, t.typtype
+    from unnest(rdq._temporary_objects()) o (id)
+    join pg_type t on t.oid = coalesce((select c.reltype from pg_class c where c.oid = o.id), o.id)
+    where o.id <> all (kept)
+  loop
+    if exists (
+      select
+      from (
+        select p.prosrc from pg_proc p
+        where not rdq._is_built_in(p.oid) and p.pronamespace not in ('rdq'::regnamespace, pg_my_temp_schema())
+        offset 0
+      ) p
+      cross join regexp_replace(lower(p.prosrc), comments, ' ', 'g') code
+      cross join regexp_matches(code, declare_section, 'g') section
+      cross join string_to_table(section[1], ';') line
+      cross join regexp_match(line, declaration) parts
+      where strpos(lower(p.prosrc), lower(leftover.typname)) > 0 and parts[2] = lower(leftover.typname)
+        and (leftover.typtype <> 'c' or parts[3] is not null or code ~ (E'[\\s;]' || parts[1] || E'\\s*:?='))
+    ) then
+      return leftover.typname;
+    end if;
+  end loop;
+  return null;
 end
 $$;
 
@@ -38140,7 +39642,7 @@ begin
     coalesce(bool_or(d.weight <> 1), false), rdq._succeeded_per_minute(_activity.queue)
   into retrying, in_backoff, retrying_estimated, succeeded_per_minute
   from rdq._sample_tickets(array[_activity.queue], null, 2000) d
-  left join lateral rdq._last_failure(d.task_id, d.life) a on true;
+  left join lateral rdq._causing_attempt(d.task_id, d.life, counts_release => false) a on true;
 end
 $$;
 
@@ -38202,7 +39704,7 @@ comment on view rdq.queue_stats is
 task, and `oldest_dead_age` that of the oldest dead letter. `expired` counts the tasks in flight whose lease has ended
 and that no worker has reclaimed yet, except those whose handler is still running in `rdq.work`.
 
-- `retrying`: the due and scheduled tasks that have failed; `rdq.retry_groups` says why
+- `retrying`: the due and scheduled tasks that have failed, and not snoozed since; `rdq.retry_groups` says why
 - `in_backoff`: those of them that are not due yet. The other `scheduled` tasks have not failed.
 - `retrying_estimated`: these two come from a sample of 2,000 waiting tasks
 - `succeeded_per_minute`: the successes of the last minute that retention has not deleted. Beyond a thousand, it is the
@@ -38550,13 +40052,14 @@ left join lateral (
       (1, 'submit', '^(submit|guard|withdraw|hand_over|max_payload|uuid)'),
       (2, 'causes', 'cause|^fail(ures|ing)|fingerprint|in_common|regroup|code_versions|recover'),
       (3, 'runs', '(^|_)runs?($|_)'),
-      (4, 'dead letters', '^(dlq|dead|archive|import)|^(redrive|rehearse|restore|purge|skip)$'),
-      (5, 'tasks', '^(tasks|running|retry|payload|history|envelope|search|full_id|why|attempt|cancel|erase)'),
+      (4, 'dead letters', '^(dlq|dead|archive|import)|^(redrive|rehearse|restore|purge|skip|set_checkpoint)$'),
+      (5, 'tasks', '^(tasks|running|retry|payload|history|envelope|search|full_id|why|attempt|cancel|erase|checkpoint)'),
+      (5, 'tasks', '^result$'),
       (6, 'queues', '(?<!refused_)queue|endpoint|retention|correct_times'),
       (7, 'lanes', 'lane'),
       (8, 'installation', 'doctor|help|version|revision|access|grants|token|audit|runners'),
       (9, 'workers', 'claim|runner|work|callbacks|exchange|heartbeat|is_edited|complete|fail|report|release|hand_back|tick|upkeep'),
-      (9, 'workers', 'next_due|idle|unless|refused|policies|redelivery|may_resend'),
+      (9, 'workers', 'next_due|idle|unless|refused|policies|redelivery|may_resend|snooze|^(save|load)_'),
       (10, 'brokers', '^(source|take_in|origin|sent|settle|unread|sighted|hold_back|awaited|withhold|left_out|group_warnings)|review'),
       (11, 'servers', 'authenticate|session|known')
   ) t (place, topic, names)
@@ -38571,7 +40074,8 @@ That of a procedure also begins with `call`.';
 
 -- Hit: in which part of a task a search finds a term, and what it says of that task.
 
--- Returns the parts of what was submitted that have a term. An origin and an earlier payload count only if nothing is hidden.
+-- Returns the parts of what was submitted or saved that have a term. An origin, an earlier payload and a saved value
+-- count only if nothing is hidden.
 create or replace function rdq._parts_with(
   task_id uuid, dedupe_key text, lane text, headers jsonb, payload bytea, is_edited boolean, hidden jsonb, sieves bytea[], pattern text
 ) returns table (part text, content text)
@@ -38599,7 +40103,17 @@ as $$
   from rdq.audit a
   where is_edited and hidden = '[]' and a.task_id = _parts_with.task_id
     and rdq._has(decode(a.before ->> 'payload', 'base64'), sieves, pattern) and rdq._hidden_by_queue() -> a.queue = '[]'
+  union all
+  select s.kind, concat(s.value, s.problem)
+  from rdq._saved_values(_parts_with.task_id) s
+  where (select exists (select from rdq.saved_value)) and hidden = '[]'
+    and rdq._has(concat(s.value, s.problem), sieves, pattern)
 $$;
+
+-- Tells whether a part of _parts_with() was saved by a handler, and not submitted.
+create or replace function rdq._is_saved_part(part text) returns boolean
+language sql immutable
+return part in ('checkpoint', 'result');
 
 -- Returns the "matches" of a hit. They are not redacted, so only for an admin.
 create or replace function rdq._excerpts(task_id uuid, sieves bytea[], pattern text) returns jsonb
@@ -38697,7 +40211,13 @@ begin
         select case h.hold when 'queue_paused' then ', but its queue is paused' when 'paused' then ', but its lane is paused' when 'breaker' then ', but its lane is held' end
         from rdq._hold_reason(task.queue, rdq._lane_id(task.queue, task.lane)) h (hold)
       ),
-      '; failed with ' || error
+      coalesce(
+        (
+          select concat('; snoozed', ' (' || rdq._one_line(s.message) || ')')
+          from rdq._final_snooze(task.task_id, task.redrive_count) s
+        ),
+        '; failed with ' || error
+      )
     )
     when 'IN_FLIGHT' then coalesce(
       'sent back to its broker ' || rdq._in_words(moment - task.sent_at) || ' ago',
@@ -38788,6 +40308,7 @@ the archive. It returns one row, whose `hits` are objects with `kind` (`task`, `
 - `status`, `handler`, `created_at`, and `summary`: when it was delivered, when its next attempt is, or of what it has died
 - `carries`: whether the term is its id, or stands whole in what was submitted: as no part of a longer word, number, name or address.
   It is false for a number or name amid other words, and if only an error or an event quotes the term.
+  A `checkpoint` or `result` counts as submitted once its task has succeeded.
 - `matches`, if the task was read and you are its admin: up to 10 places in what was submitted, 3 in each part, and only whole
   ones if there are any.
   Each has `found_in`, the name of the `field` or null, and an `excerpt` in which `[term]` stands for the term.
@@ -38798,7 +40319,7 @@ nothing, it looks for a `run`, and takes 8 to 12 digits for the end of an id, as
 Then it reads tasks. It finds the last 8 digits of an `id`, and the term in a `dedupe_key`, a `lane`, the `name=value` of a `header`, the
 `payload` as `rdq.payload` shows it to you, that of an `event`, or the payload before an `edit`; and in the `error_type`, `message`, `stack`
 or `detail` of any attempt. The term is text, and is also found where JSON or a URL has escaped it. Upper and lower case differ, except in
-ids, fingerprints, and a term that has an `@`.
+ids, fingerprints, and a term that has an `@`. It reads a `checkpoint` or `result` too, if you may see it.
 
 A call stops at `max_rows` hits, or after a second. To go on, give `page` as `after`; it is null when all were read. `read_until` is the
 time of the last task read. `payloads_read` is less than `tasks_read` where you are not an inspector.
@@ -38987,6 +40508,11 @@ declare
           from rdq._parts_with(
             k.id, k.dedupe_key, k.lane, k.headers, s.payload, k.first_payload_hash is not null, hidden -> k.queue, sieves, whole
           ) w
+          -- A mailing that has only got as far as this person still has to reach the others.
+          where case when not rdq._is_saved_part(w.part) then true else
+            (select a.outcome = 'SUCCEEDED' from rdq.attempt a where a.task_id = k.id
+              order by a.attempt_no desc limit 1)
+          end
           limit 1
         ) end
         offset 0
@@ -39422,6 +40948,8 @@ $$;
 -- Returns those of the 1,001 oldest attempts of a queue that have run for five minutes, and ten times as long as any known success
 -- of their handler. usual is the longest of these successes, if there are five. Without it, an attempt counts as hung only after a
 -- day, or after the handler_timeout if that is longer.
+--
+-- A handler may do its work, snooze, and then succeed at once. So the attempts that have snoozed raise the limit too.
 create or replace function rdq._long_attempts(settings rdq.queue)
 returns table (task_id uuid, handler text, runner text, age interval, usual interval, is_hung boolean)
 language plpgsql stable
@@ -39432,6 +40960,9 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   long_ago constant timestamptz := statement_timestamp() - interval '5 minutes';
+  times_usual constant integer := 10;
+  -- A task may have a thousand snoozes.
+  first_attempts constant integer := 10;
 begin
   -- An intake holds a task only to send it.
   if not exists (select from rdq._renewed_leases(settings.queue) l where l.claimed_at < long_ago) or rdq._returns(settings.queue) then
@@ -39444,18 +40975,35 @@ begin
   ),
   -- The latest successes may all be of other handlers, so those from before the oldest attempt are read too.
   history as materialized (
-    select s.handler, count(distinct s.task_id) as successes, max(s.finished_at - s.started_at) as longest
+    select s.handler, count(distinct s.task_id) as successes, max(s.finished_at - s.started_at) as longest,
+      array_agg(distinct s.task_id) as task_ids
     from (select unnest(array[min(o.claimed_at), 'infinity']) from old o) m (moment)
     cross join lateral rdq._successes_around(settings.queue, m.moment, 500, 0) s
     group by s.handler
+  ),
+  -- Reads attempt_pkey, only for the handlers whose successes do not explain their attempts.
+  snoozed as materialized (
+    select o.handler, max(a.finished_at - a.started_at) as longest
+    from (
+      select o.handler, array_agg(o.task_id) as task_ids, statement_timestamp() - min(o.claimed_at) as age
+      from old o group by o.handler
+    ) o
+    left join history h on h.handler = o.handler
+    cross join unnest(case when (o.age <= times_usual * h.longest) is not true then o.task_ids || h.task_ids end) t (id)
+    cross join lateral (
+      select a.* from rdq.attempt a where a.task_id = t.id and a.attempt_no <= first_attempts offset 0
+    ) a
+    where rdq._is_snooze(a.outcome, a.error_type)
+    group by o.handler
   )
   select
     o.task_id, o.handler, o.runner, a.age, case when h.successes >= 5 then h.longest end,
     coalesce(h.successes, 0) >= 5 or a.age > greatest(interval '1 day', settings.handler_timeout)
   from old o
   left join history h on h.handler = o.handler
+  left join snoozed s on s.handler = o.handler
   cross join lateral (select statement_timestamp() - o.claimed_at as age) a
-  where (a.age <= 10 * h.longest) is not true;
+  where (a.age <= times_usual * greatest(h.longest, s.longest)) is not true;
 end
 $$;
 
@@ -39558,6 +41106,7 @@ decisive one first. Of the limits of its lane, only the first that applies is sh
 - `actions`: objects with a `text`, a statement in `sql`, and in `command` the arguments of `rdq-runner`, or null. They
   are alternatives, and some only show more.
 - `detail`: the facts. `kind` tells the cases of a code apart, and `until` is when the reason ends by itself.
+  The `kind` of `backoff`, `order` or `dead` is `snoozed` if it snoozes, waits behind one that does, or died of it.
 
 A `PENDING` task has the causes of `rdq.why_waiting` as its codes. The others are these, and more may be added:
 
@@ -39617,6 +41166,8 @@ which the cause ends by itself, if that is known. The causes are those of `block
 For the cause `breaker`, `detail` has the `state` of `rdq.lane_health`, which tells `Retry-After` from failures.
 If a handler that outlives its timeout or cancel holds the key or a place, `stopping` has its `task_id`, `handler`
 and `runner`. If a worker has given the task back, `release_reason` in the row `backoff` or `ready` has its words.
+If it has snoozed, `snooze` there has the `reason`, the `count` so far, how many are `left`, and its `give_up_at`. The
+row `order` has the same for the first task of the lane, while that one snoozes.
 
 `rdq.why` answers for every state. A role that may execute only this function gets those rows too: while the setting
 `rdq.why` has the task''s id, the next call returns them, with all their columns in `detail`.
@@ -39680,7 +41231,9 @@ begin
       'breaker', (select l.breaker from rdq.lane_status(task.queue, task.lane) l),
       'state', (select h.state from rdq.lane_health(task.queue, task.lane) h)
     )
-    when w.cause in ('dead_head', 'order') then jsonb_build_object('head_task_id', head)
+    when w.cause in ('dead_head', 'order') then jsonb_build_object(
+      'head_task_id', head, 'snooze', case when w.until > clock_timestamp() then rdq._snooze_facts(head) end
+    )
     when w.cause = 'max_running' then jsonb_build_object(
       'max_running', s.max_running,
       'running', (select count(*) from rdq._running(task.queue, its_lane, statement_timestamp()))
@@ -39689,7 +41242,7 @@ begin
     when w.cause = 'rate' then jsonb_build_object('per_second', s.per_second, 'burst', s.burst)
     when w.cause in ('backoff', 'ready') then jsonb_build_object('release_reason', (
       select r.facts -> 'release_reason' from rdq.due d, rdq._why_released(task, d.life) r where d.task_id = task.id
-    ))
+    ), 'snooze', rdq._snooze_facts(task.id))
     else '{}'
   end)
   from rdq._waiting_causes(task.id, gate) with ordinality w
@@ -39710,6 +41263,22 @@ begin
 end
 $$;
 
+-- Describes the snooze with which the last attempt of a PENDING task has ended; null for any other task.
+create or replace function rdq._snooze_facts(task_id uuid) returns jsonb
+language plpgsql stable
+as $$
+begin
+  return (
+    select jsonb_build_object(
+      'reason', rdq._one_line(s.message), 'count', rdq._snoozes_in(s.detail),
+      'left', rdq._max_snoozes() - rdq._snoozes_in(s.detail), 'give_up_at', nullif(d.give_up_at, 'infinity')
+    )
+    from rdq.due d, rdq._final_snooze(d.task_id, d.life) s
+    where d.task_id = _snooze_facts.task_id
+  );
+end
+$$;
+
 -- Returns the reasons of a PENDING task.
 create or replace function rdq._why_pending(task rdq.task, ticket rdq.due)
 returns table (code text, kind text, not_before timestamptz, facts jsonb)
@@ -39724,7 +41293,11 @@ begin
   end if;
 
   return query
-  with recovery as materialized (select r.* from rdq._why_recovery(task) r),
+  with recovery as materialized (
+    select r.* from rdq._why_recovery(task) r
+    -- Recovery cuts no snooze short, and an error from before it is not why the task waits.
+    where not exists (select from rdq._final_snooze(task.id, ticket.life))
+  ),
   hold as materialized (
     select
       h.code, h.kind, h.facts, h.ordinality,
@@ -39810,6 +41383,7 @@ begin
       when code = 'order' and exists (
         select from rdq.due d, rdq._why_unfit(rdq._task(head), d) where d.task_id = head
       ) then 'unfit'
+      when code in ('backoff', 'order') and hold.detail ? 'snooze' then 'snoozed'
       -- retry_now() refuses a task that has no cause.
       when code = 'backoff' and not exists (select from rdq._causing_attempt(task.id, ticket.life)) then 'released'
       when code = 'ready' and rdq._returns(task.queue) then 'source'
@@ -39820,7 +41394,7 @@ begin
       when kind in ('stopping', 'half_open', 'opening', 'unfit') or code = 'max_running' then null
       -- The head may leave before it is due: by recovery, or at its deadline.
       when code = 'order' and (
-        exists (select from rdq._recover_setting(task.queue))
+        kind is distinct from 'snoozed' and exists (select from rdq._recover_setting(task.queue))
         or (select d.give_up_at < d.due_at from rdq.due d where d.task_id = head)
       ) then null
       else hold.until
@@ -40000,6 +41574,9 @@ declare
   death jsonb := jsonb_build_object(
     'dead_reason', letter.reason, 'dead_at', letter.dead_at, 'fingerprint', letter.fingerprint,
     'error', rdq._error_line(letter.error_type, letter.message),
+    'snoozed', nullif(rdq._died_of_snoozing(letter.error_class, letter.error_type), false),
+    'is_late',
+    nullif(rdq._died_of_snoozing(letter.error_class, letter.error_type) and letter.reason = 'DEADLINE', false),
     'destination', rdq._broker_destination(task), 'blocks', nullif(letter.blocks, false),
     'out_of_order', nullif(is_strict and rdq._is_out_of_order(task.id, to_queue => null, to_handler => null), false),
     'may_have_happened', case when letter.error_class = 'AMBIGUOUS' and letter.reason <> 'DEAD_LETTERED' then true end
@@ -40055,6 +41632,7 @@ begin
       when state = 'parked' and head is not null then 'behind'
       when state = 'dead' and letter.reason = 'UNROUTABLE' then 'unroutable'
       when state = 'dead' and rdq._is_probably_over(rdq._incident_of_letter(letter)) then 'over'
+      when state = 'dead' and death -> 'snoozed' = 'true' then 'snoozed'
     end, null, death
   )
   select r.code, r.kind, r.not_before, r.facts from reason r order by r.rank, r.place;
@@ -40134,7 +41712,9 @@ begin
       facts || jsonb_build_object('status', rdq._status_of(own.failure))
     where own.obstacle is distinct from 'under_way';
   -- A waiting task has its own retries, so it is no news that recovery leaves it alone.
-  elsif own.due_at is null and not (kind = 'off' and (own.letter).reason = 'CANCELLED') then
+  elsif own.due_at is null and not (kind = 'off' and (
+    (own.letter).reason = 'CANCELLED' or rdq._died_of_snoozing((own.letter).error_class, (own.letter).error_type)
+  )) then
     code := case kind when 'superseded' then kind else 'not_recovering' end;
     facts := facts || jsonb_build_object(
       'status', case kind when 'own_refusal' then rdq._status_of(leader.failure) end,
@@ -40149,6 +41729,7 @@ begin
   return query
   select 'denied', null, not_before, jsonb_build_object('error', rdq._error_line(latest.error_type, latest.message))
   where rdq._is_denial(latest) and (own.letter).reason is distinct from 'CANCELLED'
+    and not rdq._died_of_snoozing((own.letter).error_class, (own.letter).error_type)
     -- In these states, a probe has succeeded since.
     and (incident.state in ('PROVEN', 'SENDING')) is not true;
 end
@@ -40382,7 +41963,9 @@ declare
   attempt constant rdq.attempt := rdq._final_attempt(task.id);
   releases bigint;
 begin
-  if (attempt.outcome = 'RELEASED' and attempt.life = life and attempt.claim_token is null) is not true then
+  if (attempt.outcome = 'RELEASED' and attempt.life = life and attempt.claim_token is null) is not true
+    or rdq._is_snooze(attempt.outcome, attempt.error_type)
+  then
     return;
   end if;
   select h.releases into releases from rdq._tally(task.id, life, has_history => true) h;
@@ -40433,10 +42016,13 @@ begin
       when 'queue_max_running' then 'a place in this queue, which is full'
     end,
     'death', case facts ->> 'dead_reason'
-      when 'EXHAUSTED' then 'it had used up its attempts'
+      when 'EXHAUSTED' then 'it had used up its ' || case when facts ? 'snoozed' then 'snoozes' else 'attempts' end
       when 'PERMANENT' then 'its error counts as permanent'
       when 'AMBIGUOUS' then 'nobody knows whether its work took effect'
-      when 'DEADLINE' then 'it could not run before its deadline'
+      when 'DEADLINE' then case
+        when facts ? 'snoozed' then 'it had snoozed, and could not run again before its deadline'
+        else 'it could not run before its deadline'
+      end
       when 'VANISHED' then 'its workers kept vanishing'
       when 'UNROUTABLE' then 'no handler could run it'
       when 'CANCELLED' then 'somebody cancelled it'
@@ -40488,6 +42074,10 @@ as $$
     ('backoff', 'released', '{history}',
       'It is offered to the workers again {until:relative}.',
       'It runs then only if a worker can take it.'),
+    ('backoff', 'snoozed', '{history, retry_now}',
+      'Its handler has snoozed it[ ({snooze.reason})], and it is due again {until:relative}.[ It has snoozed '
+        '{snooze.count:times}, with {snooze.left} left.][ Its deadline is {snooze.give_up_at:relative}.]',
+      'Wait: a snooze uses up no attempt. If the wait is over, retry it now. If it is in vain, cancel the task.'),
     ('queue_paused', null, '{resume_queue}',
       'Its queue is paused[ ({reason})].',
       'Resume the queue.'),
@@ -40528,6 +42118,10 @@ as $$
     ('order', null, '{ask_head}',
       'Its lane keeps a strict order, and an earlier task has not finished.',
       'See what that task waits for.'),
+    ('order', 'snoozed', '{ask_head}',
+      'Its lane keeps a strict order, and an earlier task snoozes[ ({snooze.reason})]. That one is due again '
+        '{until:relative}.[ It has snoozed {snooze.count:times}, with {snooze.left} left.]',
+      'Wait: the lane goes on when that task has finished.'),
     ('order', 'unfit', '{ask_head}',
       'Its lane keeps a strict order, and the task before it cannot run any more. The claim that finds that one '
         'makes it a dead letter.',
@@ -40674,6 +42268,12 @@ as $$
       'It is a dead letter ({dead_reason}), because {death}. It runs only if you redrive it[, which sends it back '
         'to {destination}].[ Its error: {error:sentence}][{blocks:if} Its lane waits for it.]',
       'Start a worker that can run the handler {handler} and redrive it, or redrive it to another handler.'),
+    ('dead', 'snoozed', '{show, redrive}',
+      'It is a dead letter ({dead_reason}), because {death}. It runs only if you redrive it.[ Its last attempt: '
+        '{error:sentence}][{blocks:if} Its lane waits for it.]',
+      'Check what it waited for, and redrive it, which begins a new count of snoozes.[{is_late:if} Give it a later '
+        'deadline (give_up_at), or it has only as much time as before.][{out_of_order:if} Its lane has '
+        'gone on, so it would run out of order.]'),
     (null, 'attended', '{show}',
       'It is a dead letter ({dead_reason}), because {death}.[ Its error: {error:sentence}][{blocks:if} Its lane '
         'waits for it.]',
@@ -40810,6 +42410,9 @@ as $$
     ('not_recovering', 'no_failure', '{}',
       'Recovery is on, but does not take a letter that did not die of a failed call.',
       'Redrive it if it should still run.'),
+    ('not_recovering', 'checkpoint', '{}',
+      'Recovery is on, but does not take a letter whose checkpoint was saved for another payload or handler.',
+      'Set or clear its checkpoint, and redrive it.'),
     ('not_recovering', 'cancelled', '{}',
       'Recovery is on, but does not take a cancelled letter.',
       'Redrive it if it should still run.'),
@@ -40910,6 +42513,72 @@ as $$
       'select rdq.tick(queues => ''{"{queue:raw}"}'')')
 $$;
 
+-- Overdue: since when the tasks in the lanes of a queue are late.
+--
+-- In a strict lane, the tasks behind one that snoozes may be due for days, and nothing is wrong. They are late only
+-- from the end of that snooze, so an alert still fires if no worker takes the first task then, or if its attempt hangs.
+
+-- Returns that time, or null if no task is late. oldest_due_at is that of the oldest due ticket in the queue's lanes.
+create or replace function rdq._lanes_due_since(settings rdq.queue, oldest_due_at timestamptz) returns timestamptz
+language plpgsql stable strict
+-- Runs with the settings of its callers.
+as $$
+declare
+  -- As many as lane_stats() looks at. Among more lanes, the oldest turns show those that wait for a worker,
+  -- and the incidents those that wait behind a failure.
+  most_lanes constant integer := 200;
+  lanes uuid[];
+begin
+  -- Reads one entry of due_in_lanes. The oldest ticket is the answer, unless it is behind a snooze.
+  if settings.lane_order <> 'strict' or rdq._head_snoozed_until(settings, (
+    select d.lane_id from rdq.due d
+    where d.queue = settings.queue and d.lane_id is not null and d.due_at >= oldest_due_at order by d.due_at limit 1
+  )) is null then
+    return oldest_due_at;
+  end if;
+  lanes := rdq._pending_lanes(settings.queue, most_lanes);
+  if cardinality(lanes) >= most_lanes then
+    -- Reads incident_failing.
+    lanes := lanes || array(
+      select i.destination from rdq.incident_record i
+      where i.queue = settings.queue and (i.worked_at > greatest(i.failed_at, i.failed_again_at)) is not true
+      order by i.destination limit most_lanes
+    );
+  end if;
+  -- Reads one entry of due_by_lane for each lane, however many tasks wait there.
+  return least(case when cardinality(lanes) >= most_lanes then rdq._lanes_ready_since(settings) end, (
+    select min(late.since)
+    from unnest(lanes) lane (id)
+    cross join lateral (
+      select greatest(d.due_at, rdq._head_snoozed_until(settings, lane.id)) as since
+      from rdq.due d
+      where d.lane_id = lane.id and d.due_at between oldest_due_at and statement_timestamp()
+      order by d.due_at limit 1
+    ) late
+    where late.since <= statement_timestamp()
+  ));
+end
+$$;
+
+-- If the first task of a strict lane has snoozed in its last attempt, returns when it is due or was claimed again.
+create or replace function rdq._head_snoozed_until(settings rdq.queue, lane_id uuid) returns timestamptz
+language plpgsql stable strict
+-- Runs with the settings of its callers.
+as $$
+begin
+  return (
+    select ticket.since
+    from rdq._head_of(settings, lane_id) head
+    cross join lateral (
+      select d.life, d.due_at as since, d.has_history from rdq.due d where d.task_id = head.task_id
+      union all select l.life, l.claimed_at, l.attempt_no > 1 from rdq.lease l where l.task_id = head.task_id
+      limit 1
+    ) ticket
+    where ticket.has_history and exists (select from rdq._final_snooze(head.task_id, ticket.life))
+  );
+end
+$$;
+
 -- Recent stats: the numbers of rdq.queue_stats, for callers that ask often.
 --
 -- Counting a million tasks takes 0.1 s, and a hundred million 10 s. So if counting is slow, it is done from time to
@@ -40966,7 +42635,11 @@ begin
       select count(*) from rdq._sql_attempts s where l.expired > 0 and s.queue = c.queue and s.expires_at between m.expires_from and moment
     ),
     c.dead,
-    moment - least(d.due_at, laned.due_at), moment - c.oldest_dead_at, c.counted_at, recount,
+    moment - least(d.due_at, case (m.settings).lane_order
+      when 'strict' then rdq._lanes_due_since(m.settings, laned.due_at)
+      else laned.due_at
+    end),
+    moment - c.oldest_dead_at, c.counted_at, recount,
     l.slots + case
       -- A lane that is full or stopped has no turn.
       when m.paused_at is null and coalesce(
@@ -41021,6 +42694,9 @@ comment on function rdq.recent_queue_stats() is
 'Returns what the view `rdq.queue_stats` shows, for callers that ask often. If counting takes more than 20 ms,
 `due`, `scheduled`, `dead` and `oldest_dead_age` come from the last count, which was made at `counted_at`.
 `recount_due` is true if it is time to call `rdq.refresh_queue_stats`.
+
+Alerts read this `oldest_due_age`. So unlike that of the view, it counts the tasks of a strict lane whose first task has
+snoozed only from the end of that snooze.
 
 `demand` is for autoscalers: how many slots of workers the queue can use. It counts the tasks in flight, also those
 whose lease has expired, but no more for a worker than its `concurrency`. If a task may start within a minute, it adds the due tasks, but
@@ -41128,7 +42804,8 @@ comment on function rdq.queue_health(boolean) is
 - `oldest_attempt_age`: how long the oldest of `rdq.running_tasks` has run. Expired leases do not count.
 - `hung`: attempts that have run for five minutes, and ten times as long as any recent success of their handler; counted up to
   1,001. It compares with up to 1,000 successes of the queue. If fewer than five are of that handler, an attempt must also have
-  run for a day, and for the queue''s `handler_timeout`.';
+  run for a day, and for the queue''s `handler_timeout`. It also compares with the snoozes among the first ten attempts
+  of these tasks.';
 
 -- Counts the dead letters of a queue that were cancelled and the others, and finds the oldest of these.
 create or replace function rdq._count_dead(queue text, out failed bigint, out cancelled bigint, out oldest_failed_at timestamptz)
@@ -41261,6 +42938,7 @@ comment on function rdq.failing_runners(text) is
 'Returns the runners that have failed in the last day where others succeeded: a row for each queue, handler and runner, and at
 most twenty for a queue. A runner is listed from about ten failed tasks in a row, until it has succeeded three times in a row.
 Releases and expired leases count as failures, unless they came all at once, as at a shutdown or a crash.
+A snooze is neither a failure nor a success.
 
 - `attempts`, `failures`: its own, since it began to fail
 - `other_attempts`, `other_failures`: those of healthy runners for the same handler, at about the time of its last failure
@@ -41402,7 +43080,7 @@ begin
   cross join lateral (select a.* from rdq.attempt a where a.task_id = k.task_id order by a.attempt_no desc limit 5) a
   where a.queue = queue collate "C" and a.finished_at > since and a.started_at is not null and a.outcome <> 'SUCCEEDED'
     -- A release with a token is a cancel.
-    and (a.outcome <> 'RELEASED' or a.claim_token is null);
+    and (a.outcome <> 'RELEASED' or a.claim_token is null) and not rdq._is_snooze(a.outcome, a.error_type);
 end
 $$;
 
@@ -41431,6 +43109,7 @@ begin
   -- Each pattern sets failures against a success, and streak_since is the end of the last one.
   if isfinite(incident.streak_since) is not true or latest.task_id is null or rdq._is_throttled(latest)
     or incident.state in ('PROVEN', 'SENDING') or incident.healed_at > incident.failed_at
+    or rdq._is_snooze(latest.outcome, latest.error_type)
   then
     return;
   end if;
@@ -41681,7 +43360,8 @@ begin
     from left_dead l
     cross join lateral (
       values (case when l.is_over then 'over' else 'dead' end),
-        (case when not l.is_over and rdq._is_denial(l.latest) then 'denied' end)
+        (case when not l.is_over and rdq._is_denial(l.latest) then 'denied' end),
+        (case when not l.is_over and rdq._is_snooze((l.latest).outcome, (l.latest).error_type) then 'snoozed' end)
     ) c (code)
   ),
   chosen as materialized (
@@ -41722,6 +43402,7 @@ a row for each of these that applies in any of its lanes, or in `lane`, in this 
 | `refused` | true | the latest error is another refusal, such as a 404 |
 | `no_outage` | true | it may be a bug or a bad payload |
 | `unroutable` | true | no worker takes its handler |
+| `snoozed` | true | its tasks were still snoozing at their deadline, or after their last snooze |
 | `stopped` | true | somebody has stopped its recovery |
 | `paused` | true | its queue or lane is paused |
 | `run_waits` | true | a paused or halted run has its tasks |
@@ -41809,6 +43490,9 @@ as $$
       'After any other fix, redrive them, since their delays keep doubling.'),
     ('unroutable', true, 'Start a worker that can run these tasks.',
       'Workers keep handing them back, so they will die. If a name is wrong, cancel, correct and redrive them.'),
+    ('snoozed', true, 'Check what these tasks waited for.',
+      'They ran out of time or of snoozes. If it only takes longer, let the handler snooze for longer or give them a '
+      'later deadline. A redrive begins a new count.'),
     ('stopped', true, 'Resume the recovery, or redrive.', 'Until then, its dead letters stay dead.'),
     ('paused', true, 'Resume the paused {paused:raw}[ ({reason})][, and {others}].',
       'Until then, rdq tries no task there, and cannot know whether the cause is over.[ The pause ends '
@@ -41942,7 +43626,7 @@ begin
       union all select l.life from rdq.lease l where l.task_id = t.id
       limit 1
     ) k
-    cross join lateral rdq._last_failure(t.id, k.life) a
+    cross join lateral rdq._causing_attempt(t.id, k.life, counts_release => false) a
     where a.queue = queue
     limit 1
   ) t
@@ -41950,7 +43634,8 @@ begin
 end
 $$;
 
--- Returns a few dead letters of a cause that recovery will not send, each with its last failure if it has one.
+-- Returns a few dead letters of a cause that recovery will not send, each with its last failure if it has one, or
+-- with the snooze that it has died of.
 create or replace function rdq._letters_left_dead(queue text, fingerprints text[], lane_id uuid)
 returns table (incident rdq.incident_record, latest rdq.attempt, may_have_happened boolean)
 language plpgsql stable
@@ -41968,7 +43653,12 @@ declare
   recovers constant boolean := exists (select from rdq._recover_setting(queue));
 begin
   return query
-  select rdq._incident_of_letter(d::rdq.dead), (select a::rdq.attempt from rdq._last_failure(d.task_id, d.life) a),
+  select rdq._incident_of_letter(d::rdq.dead),
+    case
+      when rdq._died_of_snoozing(d.error_class, d.error_type)
+        then (select a::rdq.attempt from rdq._fatal_attempt(d.task_id, d.reason, d.dead_at) a)
+      else (select a::rdq.attempt from rdq._last_failure(d.task_id, d.life) a)
+    end,
     (d.error_class = 'AMBIGUOUS' and d.reason <> 'DEAD_LETTERED') is true
   from (
     select d.*
@@ -42105,7 +43795,7 @@ as $$
       statement_timestamp() - least(o.due_at, o.laned_at) as due_for, statement_timestamp() - o.expires_at as expired_for,
       statement_timestamp() - o.due_at as unlaned_for,
       statement_timestamp() - case when o.laned_at is not null then rdq._lanes_ready_since(q) end as lanes_for,
-      q.max_running, rdq._queue_block(q) as blocked_by
+      o.laned_at, q.max_running, rdq._queue_block(q) as blocked_by
     from rdq.queue q
     cross join lateral (select o.due_at, o.laned_at, o.expires_at from rdq._oldest(q.queue) o offset 0) o
     where rdq._permitted(q.queue, patterns)
@@ -42146,6 +43836,8 @@ as $$
   from queue q
   left join held h on h.queue = q.queue
   where q.blocked_by = 'queue_max_running' and q.due_for > interval '5 minutes'
+    and greatest(q.unlaned_for, statement_timestamp() - rdq._lanes_due_since(rdq._queue(q.queue), q.laned_at))
+      > interval '5 minutes'
   union all
   select
     'warning', q.queue,
@@ -42256,7 +43948,7 @@ as $$
   cross join lateral (
     select t.handler, coalesce(a.error_type, a.outcome) as error_type, count(*) as tasks
     from rdq._tried_tasks(q.queue, statement_timestamp(), 500) d
-    cross join lateral rdq._last_failure(d.task_id, d.life) a
+    cross join lateral rdq._causing_attempt(d.task_id, d.life, counts_release => false) a
     cross join lateral (select t.handler from rdq.task t where t.id = d.task_id limit 1) t
     -- What recovery has sent waits for no retry.
     where not rdq._is_extra(a.task_id, a.life)
@@ -42402,6 +44094,7 @@ as $$
     select d.handler, min(coalesce(d.error_type, 'an error')) as error_type, count(*) as letters
     from rdq._latest_deaths(q.queue, statement_timestamp() - interval '3 days', 100) d
     where d.reason in ('EXHAUSTED', 'AMBIGUOUS') and (d.error_class = 'TRANSIENT' or q.ambiguous_attempts > 1)
+      and not rdq._died_of_snoozing(d.error_class, d.error_type)
     group by d.fingerprint, d.handler
     having count(*) >= 20
     order by 3 desc, 1, 2
@@ -42559,13 +44252,13 @@ as $$
     cross join lateral (
       select (array_agg(a.message order by a.attempt_no desc))[1] as message, max(a.finished_at) as finished_at
       from (
-        select a.outcome, a.message, a.attempt_no, a.finished_at
+        select a.outcome, a.error_type, a.message, a.attempt_no, a.finished_at
         from rdq.attempt a
         where a.task_id = d.task_id and a.life = d.life
         order by a.attempt_no desc
         limit 2
       ) a
-      having count(*) filter (where a.outcome = 'RELEASED') = 2
+      having count(*) filter (where not rdq._is_result_or_snooze(a.outcome, a.error_type)) = 2
     ) r
     where rdq._permitted(q.queue, patterns)
   ) n
@@ -42921,7 +44614,7 @@ as $$
       bool_or(f.error_type = 'http.429' or f.detail -> 'status' = '429') is true as is_throttled
     from rdq._tried_tasks(settings.queue, statement_timestamp(), 50) t
     cross join lateral (select d.task_id, d.lane_id from rdq.due d where d.task_id = t.task_id limit 1) d
-    cross join lateral rdq._last_failure(t.task_id, t.life) f
+    cross join lateral rdq._causing_attempt(t.task_id, t.life, counts_release => false) f
     where d.lane_id is not null
     group by d.lane_id
   ) l
@@ -43120,7 +44813,13 @@ as $$
     from pg_roles r
   )
   select distinct on (r.rolname)
-    'warning', 'role ' || rdq._one_line(r.rolname),
+    -- Grants that nothing uses harm nobody, and a warning fails the doctor's command.
+    case when exists (
+      select from pg_stat_activity s
+      where s.usesysid = r.oid and s.datname = current_database()
+        and s.application_name like case when r.lacks_all then 'rdq-%' else 'rdq-server' end
+    ) then 'warning' else 'info' end,
+    'role ' || rdq._one_line(r.rolname),
     format(
       'it may execute rdq.%s, but lacks the capability %s, which it needs if it %s. Otherwise give it the one for its '
       'own work (producer, worker, viewer or operator), or revoke its grants', p.proname, c.capability, c.purpose
@@ -44113,7 +45812,8 @@ $$;
 
 -- Kept: what an erasure has not read, and what still has a term or may have it. An erasure is complete only if this list is empty.
 
--- Lists the queues and payloads that cannot be read, and the other tasks that were submitted with a term.
+-- Lists the queues and payloads that cannot be read, and the other tasks that were submitted with a term or
+-- have saved one.
 create or replace function rdq._kept_tasks(sieves bytea[], word text, whole text, but_for uuid[], patterns text[]) returns jsonb
 language plpgsql stable
 -- Runs with the settings of _erase().
@@ -44121,23 +45821,26 @@ as $$
 begin
   return to_jsonb(array(
     with task as not materialized (
-      select t.* from rdq.task t
-      where word is not null and rdq._permitted(t.queue, patterns) and (t.headers ? 'rdq.event') is not true
-        and t.id not in (select unnest(but_for))
+      select t.*, (t.headers ? 'rdq.event') is true as is_event from rdq.task t
+      where word is not null and rdq._permitted(t.queue, patterns) and t.id not in (select unnest(but_for))
     )
     select jsonb_build_object('kind', 'unread', 'id', '*', 'queue', null, 'found_in', 'queues')
     where word is not null and exists (select from rdq.queue q where not rdq._permitted(q.queue, patterns))
     union all
     select jsonb_build_object('kind', 'unread', 'id', max(t.id::text), 'queue', t.queue, 'found_in', 'payload', 'tasks', count(*))
     -- A binary format can be valid UTF-8 by chance.
-    from task t where (left(rdq._as_text(t.payload), 200) collate "C" ~ E'[\\x01-\\x08\\x0e-\\x1a]') is not false group by t.queue
+    from task t
+    where not t.is_event and (left(rdq._as_text(t.payload), 200) collate "C" ~ E'[\\x01-\\x08\\x0e-\\x1a]') is not false
+    group by t.queue
     union all (
       select jsonb_build_object('kind', p.kind, 'id', t.id, 'queue', t.queue, 'found_in', p.part)
       from task t
       cross join lateral (
         select case when p.content collate "C" ~ whole then 'task' else 'doubtful' end as kind, p.part
         from rdq._parts_with(t.id, t.dedupe_key, t.lane, t.headers, t.payload, false, '[]', sieves, word) p
-        order by 1 desc limit 1
+        -- An event is masked, but not what its handler has saved.
+        where not t.is_event or rdq._is_saved_part(p.part)
+        order by 1 desc, rdq._is_saved_part(p.part) limit 1
       ) p
       order by p.kind desc, t.id limit 100
     )
@@ -44258,7 +45961,7 @@ when and why, and not the terms.
 The erasure is complete only if `kept` is empty. That lists up to 100 objects with `id`, `queue`, `found_in` and one of these as `kind`:
 
 - `unread`: there are `queues` of which you are no admin; or `tasks` tasks of a queue, such as `id`, have a `payload` that is no text
-- `task`: it carries a term, but you did not give its id
+- `task`: it carries a term, or has one in its `checkpoint` or `result`, but you did not give its id
 - `doubtful`: a task that has a term in another case, or as part of more: `order-4711`, `52.4711`, `Mary Ann Lee`
 - `redrive`, `lane`, `queue`, `endpoint` or `audit`: it has a term in that way, or masking would change what it does
 
@@ -44337,6 +46040,8 @@ begin
     );
     perform rdq._erase_entries(entries, traced, pattern, patterns);
   end if;
+  -- An event about an erased task may have been listed for its checkpoint, and is gone now.
+  kept := to_jsonb(array(select k from jsonb_array_elements(kept) k where k ->> 'id' <> all (told::text[])));
   kept := rdq._kept(kept, quoting, sieves, word, patterns);
 end
 $$;
@@ -44515,7 +46220,7 @@ begin
     if locked = any (followed) then
       envelope := envelope || jsonb_build_object('recover_since', (select r.since from rdq.recovery_queue r where r.queue = envelope ->> 'queue'));
     end if;
-    envelopes := envelopes || envelope;
+    envelopes := envelopes || (envelope || rdq._fields_of_move(envelope));
     taken := taken || locked;
     bytes := bytes + pg_column_size(envelope);
     exit when bytes > 4194304;
@@ -44532,12 +46237,42 @@ begin
 end
 $$;
 
--- Orders the copies of a task: the greatest has come furthest, or was submitted first.
+-- Returns the envelope_version with which a task moves if it has saved a value or snoozed. A node that would drop the
+-- values, or charge the snoozes to max_releases, refuses it, whichever release of the command drains.
+create or replace function rdq._resuming_version() returns jsonb
+language sql immutable
+return jsonb '1.1';
+
+-- Returns what a move adds to an envelope. for_recovery has the columns of its attempts that no envelope shows, and by
+-- which recovery decides whether and when to send the task.
+create or replace function rdq._fields_of_move(envelope jsonb) returns jsonb
+language plpgsql stable
+-- Runs with the settings of _take_out(). Reads attempt_pkey.
+as $$
+begin
+  return (
+    select jsonb_strip_nulls(jsonb_build_object(
+      'envelope_version',
+      case when envelope ? 'saved' or bool_or(rdq._is_snooze(a.outcome, a.error_type)) then rdq._resuming_version() end,
+      'for_recovery',
+      jsonb_agg(jsonb_build_object(
+        'attempt_no', a.attempt_no, 'asked_until', a.asked_until, 'life_deadline', a.life_deadline,
+        'is_refusal', a.is_refusal
+      )) filter (where num_nonnulls(a.asked_until, a.life_deadline, a.is_refusal) > 0)
+    ))
+    from rdq.attempt a
+    where a.task_id = (envelope ->> 'id')::uuid and envelope ->> 'status' <> 'SUCCEEDED'
+  );
+end
+$$;
+
+-- Orders the copies of a task: the greatest has come furthest, was submitted first, or has the later checkpoint.
 create or replace function rdq._progress(envelope jsonb) returns numeric[]
 language sql stable
 return array[
   (envelope ->> 'status' = 'SUCCEEDED')::integer, (envelope ->> 'redrive_count')::integer, jsonb_array_length(envelope -> 'attempts'),
-  (envelope ->> 'status' = 'DEAD')::integer, -extract(epoch from (envelope ->> 'created_at')::timestamptz)
+  (envelope ->> 'status' = 'DEAD')::integer, -extract(epoch from (envelope ->> 'created_at')::timestamptz),
+  coalesce(extract(epoch from (envelope #>> '{saved,checkpoint,saved_at}')::timestamptz), 0)
 ];
 
 -- Stores what _take_out() has returned on another node. Refuses (RD005, RD011) an id that belongs to other work.
@@ -44559,6 +46294,9 @@ begin
   for envelope in select e from jsonb_array_elements(envelopes) e order by (e ->> 'seq')::bigint loop
     recover_since := envelope ->> 'recover_since';
     envelope := envelope - 'recover_since';
+    if envelope -> 'envelope_version' = rdq._resuming_version() then
+      envelope := envelope || '{"envelope_version": 1}';
+    end if;
     perform rdq._check_envelope(envelope);
     id := envelope ->> 'id';
     -- Retention was about to delete it on the old node.
@@ -44570,6 +46308,12 @@ begin
       perform rdq._import_task(envelope);
     end if;
     perform rdq._import_state(envelope, true);
+    if envelope ? 'for_recovery' then
+      update rdq.attempt a
+      set (asked_until, life_deadline, is_refusal) = (moved.asked_until, moved.life_deadline, moved.is_refusal)
+      from jsonb_populate_recordset(null::rdq.attempt, envelope -> 'for_recovery') moved
+      where a.task_id = id and a.attempt_no = moved.attempt_no;
+    end if;
     stored := stored || id;
     -- Recovery goes on following the task, although a new node has had the setting only since it was added.
     update rdq.recovery_queue r set since = recover_since where r.queue = envelope ->> 'queue' and r.since > recover_since;
@@ -46051,12 +47795,13 @@ as $$
     ('worker', '{worker, upkeep}',
       '{version, revision, my_access, exchange, claim, claim_ahead, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
         upkeep, is_idle, wake_workers, unless_locked, is_edited, refused_queues, hand_back, may_resend, complete_resent,
+        snooze, snooze_many, save_checkpoint, load_checkpoint, save_result,
         policies, callbacks, callbacks_by_protocol, runner_seen, runner_gone, abandon_claim, redelivery, source_seen, take_in, origins, sent, settle,
         sent_to, source_findings, source_problem, hold_back, unread, unread_behind, sighted, settle_read,
         withhold, letters_to_review, review_letters, left_out, source_groups, group_warnings,
         work, _work_on_one, _sql_runner, _check_work, _upkeep_and_warn, _session_settings, _setting_names, _restore_settings,
         _statement_timeout, _dotted_strings, _holds_advisory_lock, _temporary_objects, _drop_temporary, _try_to_drop,
-        _try_to_drop_as_owner, _plan_with}' || rdq._handler_functions()),
+        _try_to_drop_as_owner, _pinned_type, _plan_with}' || rdq._handler_functions()),
     ('viewer', '{viewer}',
       '{version, revision, my_access, tasks, queues, queue_settings, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
         dead_letter_trends, code_versions, cause_notes, redrive_progress, redrive_outlook, redrive_slow_start, cause_name, fix_evidence, cause_standing,
@@ -46072,13 +47817,13 @@ as $$
     ('inspector', '{inspector, viewer}',
       '{payload, payload_text, payloads, in_common, dlq_in_common, _hidden_by_queue, _shown_payload, _as_jsonb, _as_text,
         rehearse, _check_rehearsal, _call_and_undo, _task_to_rehearse, _rows_written, _rows_between,
-        _settings_to_rehearse}' || rdq._handler_functions()),
+        _settings_to_rehearse, checkpoint, result}' || rdq._handler_functions()),
     ('operator', '{operator, inspector, viewer, upkeep}',
       '{preview_run, start_run, advance_run, pause_run, resume_run, cancel_run, alter_run, revert_run, stop_recovery, resume_recovery,
         redrive, redrive_where, pause_redrive, resume_redrive, cancel_redrive, cancel, cancel_where, purge, purge_where,
         redrive_many, archive_many, restore_many, purge_many, cancel_many, revert_redrive,
         dlq_redrive, dlq_purge, dlq_purge_batch, alter_redrive, start_purge, cancel_purge,
-        archive, restore, dlq_archive, dlq_restore, regroup, retry_now, retry_now_batch, correct_times,
+        archive, restore, dlq_archive, dlq_restore, regroup, retry_now, retry_now_batch, correct_times, set_checkpoint,
         resume_redrive_as_seen, resume_queue_as_seen, resume_lane_as_seen, pause_lane_as_seen,
         pause_queue, resume_queue, pause_lane, resume_lane, skip, redrive_lane, note_cause, settle_task, reclaim, tick, upkeep}'),
     ('admin', '{admin, operator, inspector, viewer, worker, producer, upkeep}',
@@ -46204,6 +47949,68 @@ begin
       message = format('role "%s" is not permitted to act as %s in every queue', rdq._caller(), capability),
       hint = format('The owner or an admin of rdq can permit it: select rdq.grant_access(%L, %L, ''{*}'');', rdq._caller(), capability);
   end if;
+end
+$$;
+
+-- Own grants: extends what a user has granted by hand to the new objects without which it would stop working.
+
+-- Gives each role those privileges on the tables since a revision that it has on every earlier table. pg_dump fails at
+-- a table that it cannot read.
+create or replace function rdq._extend_table_grants(revision_before integer) returns void
+language plpgsql
+as $$
+declare
+  added constant name[] := array(
+    select unnest(t.names)
+    from (
+      values
+        (24, '{withdrawal}'::name[]),
+        (26, '{incident_news}'),
+        (27, '{gate_spill, horizon, lane_floor, upkeep_mark}'),
+        (30, '{parked_deadline, saved_value}')
+    ) t (revision, names)
+    where t.revision > revision_before
+  );
+  command text;
+begin
+  for command in
+    with earlier as (
+      select c.oid, c.relacl, c.relowner
+      from pg_class c
+      where c.relnamespace = 'rdq'::regnamespace and c.relkind = 'r' and c.relname <> all (added)
+    )
+    select format('grant %s on rdq.%I to %s', a.privilege_type, unnest(added), a.grantee::regrole)
+    from earlier e
+    cross join aclexplode(e.relacl) a
+    where a.grantee not in (0, e.relowner)
+    group by a.grantee, a.privilege_type
+    having count(distinct e.oid) = (select count(*) from earlier)
+  loop
+    execute command;
+  end loop;
+end
+$$;
+
+-- Lets each role that may call or rehearse a handler in SQL execute all parts of that. These run with the caller's
+-- rights, and the owner of a security definer function around rdq.guard needs no capability that would bring them.
+create or replace function rdq._extend_handler_grants() returns void
+language plpgsql
+as $$
+declare
+  command text;
+begin
+  for command in
+    select format('grant execute on routine %s to %s', part.oid::regprocedure, a.grantee::regrole)
+    from (
+      values ('_call_handler', rdq._handler_functions()), ('_call_and_undo', '{_settings_to_rehearse}')
+    ) f (name, parts)
+    join pg_proc whole on whole.pronamespace = 'rdq'::regnamespace and whole.proname = f.name::name
+    join pg_proc part on part.pronamespace = whole.pronamespace and part.proname = any (f.parts::name[])
+    cross join aclexplode(whole.proacl) a
+    where a.grantee <> 0 and not part.proacl @> makeaclitem(a.grantee, part.proowner, 'execute', false)
+  loop
+    execute command;
+  end loop;
 end
 $$;
 
@@ -46355,7 +48162,9 @@ begin
 
   -- Roles that have access already get what this version has added to their capabilities.
   perform rdq._grant(r.rolname, a.capability) from rdq.access a join pg_roles r on r.oid = a.role;
-  perform rdq._warn_of_missing_capabilities();
+  perform rdq._extend_table_grants(substring(version_before from '^0[.]2[.]([0-9]+)$')::integer);
+  perform rdq._extend_handler_grants();
+  perform rdq._warn_of_missing_capabilities() where has_table_privilege('pg_stat_activity', 'select');
 
   perform rdq._adopt_runs(), rdq._adopt_incidents();
   -- Revisions up to 12 have left no notes.
