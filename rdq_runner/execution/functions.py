@@ -24,7 +24,7 @@ from rdq_runner.tasks.outcomes import Outcome, describe
 from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.saved_values import IN_TRANSACTION
 from rdq_runner.tasks.shortages import NO_THREAD, handed_back
-from rdq_runner.tasks.task import set_store
+from rdq_runner.tasks.task import offer_store, set_store
 from rdq_runner.text.logs import log
 
 Body = Callable[[Registration, Lease, float | None], Outcome]
@@ -61,6 +61,7 @@ class FunctionExecutor:
         self._limits = limits = TimeLimits(self.timers, finish)
         self._overdue = overdue = Overdue(concurrency, tuning.least_overdue_limit, give_up)
         self._sessions = SessionPool(database)
+        self._open_store = partial(DatabaseStore, self._sessions)
         self._threads = HandlerThreads(concurrency)
         self._transactions = Transactions(database, limits, overdue, concurrency)
         self._children = ChildProcesses(handlers, limits, tuning.attempts_per_child)
@@ -100,8 +101,10 @@ class FunctionExecutor:
             timeout = policy.handler_timeout if handler.timeout is None else handler.timeout
             is_strict, body = policy.on_version_mismatch == "dead", self._body(handler)
             for lease in group:
-                store = DatabaseStore(self._sessions, lease.claim, lease.task.cancellation)
-                set_store(lease.task, IN_TRANSACTION if handler.transactional else store)
+                if handler.transactional:
+                    set_store(lease.task, IN_TRANSACTION)
+                else:
+                    offer_store(lease.task, lease.claim, self._open_store)
                 if is_strict and (mismatch := version_mismatch(handler, lease.task)):
                     self._finish(lease, mismatch)
                 elif handler.is_async:

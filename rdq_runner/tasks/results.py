@@ -14,13 +14,13 @@ from rdq_runner.database.sessions import is_outage
 from rdq_runner.tasks.leases import Lease
 from rdq_runner.tasks.outcomes import Success
 from rdq_runner.tasks.saved_values import BAD_VALUE, LOST_CLAIM, Result
-from rdq_runner.tasks.task import state_of, store_of
+from rdq_runner.tasks.task import opened_store, store_of
 from rdq_runner.text.logs import log
 
 
 def unsaved_result(lease: Lease) -> Result | None:
     """Return what must be saved before the report of an attempt."""
-    store = state_of(lease.task).store
+    store = opened_store(lease.task)
     return store.result if store and isinstance(lease.outcome, Success) else None
 
 

@@ -31,14 +31,25 @@ class Cancellation:
     needed.
     """
 
-    __slots__ = ("__weakref__", "_actions", "_attempt", "_event", "_is_set", "_lock")
+    __slots__ = (
+        "__weakref__",
+        "_actions",
+        "_attempt",
+        "_claim",
+        "_event",
+        "_is_set",
+        "_lock",
+        "_open_store",
+    )
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._is_set = False
         self._actions: list[Callable[[], object]] = []
         self._event: threading.Event | None = None
-        self._attempt = AttemptState()
+        self._attempt: AttemptState | None = None
+        self._claim: Claim | None = None
+        self._open_store: OpenStore | None = None
 
     def is_set(self) -> bool:
         """Whether the flag is set."""
@@ -72,6 +83,9 @@ class Cancellation:
             self._event.set()
         for act in actions:
             act()
+
+
+OpenStore = Callable[[Claim, Cancellation], Store]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -231,15 +245,32 @@ def state_of(task: Task) -> AttemptState:
 
     It hangs on the cancellation, because applications pickle, log and pass on every other field.
     """
-    return task.cancellation._attempt
+    owner = task.cancellation
+    with owner._lock:
+        if owner._attempt is None:
+            owner._attempt = AttemptState()
+        return owner._attempt
 
 
 def store_of(task: Task) -> Store:
     """Return where a task keeps its values, as for ``call("save_result", json, problem)``."""
-    state = state_of(task)
-    if state.store is None:
-        state.store = MemoryStore()
-    return state.store
+    owner, state = task.cancellation, state_of(task)
+    with owner._lock:
+        if state.store is None:
+            claim, open_store = owner._claim, owner._open_store
+            state.store = open_store(claim, owner) if claim and open_store else MemoryStore()
+        return state.store
+
+
+def opened_store(task: Task) -> Store | None:
+    """Return the store of a task without making one."""
+    state = task.cancellation._attempt
+    return None if state is None else state.store
+
+
+def offer_store(task: Task, claim: Claim, open_store: OpenStore) -> None:
+    """Say how to make a task's store if its handler asks. Most never do, and so pay for none."""
+    task.cancellation._claim, task.cancellation._open_store = claim, open_store
 
 
 def set_store(task: Task, store: Store) -> None:
