@@ -16,7 +16,7 @@ select pg_temp.down(529, more => '{"message": "overloaded, request 1001"}'), pg_
 select pg_temp.down(529, more => '{"message": "overloaded, request 1002"}'), pg_temp.live('5 minutes');
 select is_empty($$select * from shown where words like '%latest%'$$, 'the same cause in other words is no other error');
 
-select pg_temp.down(400, more => '{"message": "no credit\nleft"}'), pg_temp.live('5 minutes', 2);
+select pg_temp.down(400, more => E'{"message": "no credit\\nleft"}'), pg_temp.live('5 minutes', 2);
 select alike(s.words, '%; latest error: http.400: no credit left', s.place || ' names the latest error') from shown s;
 select is(c.message, 'overloaded, request 1001', 'the message that programs read stays') from rdq.causes() c;
 select is(c.message, 'overloaded, request 1001', 'also in the view') from rdq.causes c;

@@ -23,14 +23,17 @@ end
 $$;
 
 select from rdq.alter_queue('q', '{"dedupe_while": "waiting"}');
+savepoint without_task;
 select pg_temp.change('old') as old \gset
-savepoint waiting;
 select pg_temp.attempt(null, 'snooze');
 select is(pg_temp.change('new'), :'old', 'a change joins a task that snoozes');
 select from rdq.withdraw('q', 'k');
 select is(pg_temp.status_of(:'old'), 'DEAD', 'which has run, so a withdrawal keeps it');
 
-rollback to waiting;
+-- A new task, because a withdrawal that is rolled back leaves its xmax on the key, which a submit takes for an ending.
+rollback to without_task;
+select pg_temp.change('old') as old \gset
+savepoint waiting;
 select pg_temp.attempt('60', 'release');
 savepoint saved;
 select from rdq.alter_queue('q', '{"dedupe_while": "live"}');

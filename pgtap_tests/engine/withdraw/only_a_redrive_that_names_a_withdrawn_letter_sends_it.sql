@@ -1,4 +1,4 @@
-begin;
+begin isolation level read committed;
 \ir ../../helpers/withdraw.psql
 \ir ../../helpers/envelopes.psql
 select plan(15);

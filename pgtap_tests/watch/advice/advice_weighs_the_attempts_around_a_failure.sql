@@ -33,7 +33,7 @@ select pg_temp.down(200, '^e2$', '{"type": "KeyError", "class": null}'), pg_temp
 select is(codes, 'same_tasks', 'one payload always gets a 500') from advice where lane = 'a';
 select alike(pg_temp.why('a2'), '%pattern/same_tasks%', 'its task says so too');
 select is(codes, 'probing', 'a rate limit stays an outage') from advice where lane = 'b';
-select matches(words, 'if this lasts. It began 1h \d+m ago', 'an outage has an age') from advice where lane = 'c';
+select matches(words, 'if this lasts. It began 1h [0-9]+m ago', 'an outage has an age') from advice where lane = 'c';
 select is(codes, 'all_fail', 'an unknown error hits every task') from advice where lane = 'd';
 select is(codes, 'no_outage', 'or only one') from advice where lane = 'e';
 select pg_temp.down(500, '^a10$'), pg_temp.lose('a'), pg_temp.up('^a10$'), pg_temp.traffic('a f', 2);
