@@ -13,6 +13,7 @@ from uuid import UUID
 import psycopg
 
 from rdq_runner import Handlers, Permanent, Task
+from tests.support.logs import whole_lines
 
 KINDS: Final = ["thread", "process", "async", "transactional"]
 
@@ -43,7 +44,7 @@ def noted(task: Task) -> Iterator[float]:
 def read(journal: Path) -> dict[UUID, list[Execution]]:
     """Return the executions of each task in the order of their start."""
     found: dict[UUID, dict[int, Execution]] = {}
-    for line in journal.read_text().splitlines():
+    for line in whole_lines(journal).splitlines():
         task_id, attempt_no, what, moment = line.split()
         executions = found.setdefault(UUID(task_id), {})
         if what == "began":
@@ -56,7 +57,7 @@ def read(journal: Path) -> dict[UUID, list[Execution]]:
 
 
 def _write(journal: str, task: Task, what: str) -> None:
-    # A single appending write is atomic, also between processes.
+    # Appending writes do not mix, also between processes.
     with Path(journal).open("a") as file:
         file.write(f"{task.id} {task.attempt_no} {what} {time.monotonic()}\n")
 

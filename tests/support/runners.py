@@ -16,6 +16,7 @@ import pytest
 from rdq_runner import Runner
 from tests.support.behaviours import handlers
 from tests.support.commands import ROOT
+from tests.support.logs import whole_lines
 from tests.support.queues import Queue
 from tests.support.waiting import LONGEST_SECONDS, wait_until
 
@@ -64,7 +65,8 @@ class RunnerProcess:
     @property
     def events(self) -> list[dict[str, Any]]:
         """Its log, a JSON object a line; other lines are left out."""
-        return [json.loads(line) for line in self.output.splitlines() if line.endswith("}")]
+        lines = whole_lines(self._log).splitlines()
+        return [json.loads(line) for line in lines if line.endswith("}")]
 
     def has_said(self, event: str) -> bool:
         """Whether the event is in the log."""

@@ -19,6 +19,7 @@ import pytest
 from psycopg.conninfo import make_conninfo
 from psycopg.types.json import Jsonb
 
+from tests.support.logs import whole_lines
 from tests.support.waiting import LONGEST_SECONDS
 from tools.template import clone, drop
 
@@ -134,7 +135,7 @@ class Api:
     @property
     def log(self) -> str:
         """What it has logged so far."""
-        return self._log.read_text()
+        return whole_lines(self._log)
 
     def client(
         self, *capabilities: str, queues: Sequence[str] = ("*",), token: str | None = None
