@@ -1,10 +1,11 @@
 """Keeps a function that opens a new pool for each submit from filling the server.
 
 rdq never closes an open pool, because a new one may be a tenant's. It closes only idle connections,
-which a pool that is in use opens again. A pool that is returned a second time is left alone.
+which a pool that is in use opens again. A pool that is returned a second time is left alone. So is
+one of psycopg, which ends by itself when the application drops it.
 
-Neither asyncpg nor psycopg can do that without connecting again, so this uses private attributes of
-theirs. The tests notice a change, and an error here never fails a submit.
+Neither asyncpg nor SQLAlchemy offers that, so this uses private attributes of theirs. The tests
+notice a change, and an error here never fails a submit.
 """
 
 import asyncio
@@ -32,7 +33,7 @@ from rdq_runner.text.logs import LogThrottle, log
 
 NEW_IN_A_ROW: Final = 3
 """So many new pools from one function count as a leak."""
-# A pool of psycopg may still be connecting after its submit, so each is visited several times.
+# A connection may still be in use after its submit, so each pool is visited several times.
 _REMEMBERED: Final = 16
 
 
@@ -124,12 +125,7 @@ def _leaked(getter: object, pool: object, loop: object) -> list[Any]:
 
 
 def _close_idle(pool: Any) -> None:
-    if is_instance(pool, "psycopg_pool.ConnectionPool"):
-        with pool._lock:
-            idle = _take_idle(pool)
-        for connection in idle:
-            connection.close()
-    elif is_instance(pool, "sqlalchemy.QueuePool"):
+    if is_instance(pool, "sqlalchemy.QueuePool"):
         # Not dispose(), after which the pool miscounts the connections that are in use.
         for _ in range(pool.checkedin()):
             record = pool._pool.get(block=False)
@@ -141,23 +137,10 @@ async def _close_idle_async(pool: Any) -> None:
     if isinstance(pool, asyncio.Queue):
         for holder in [*vars(pool)["_queue"]]:
             _disconnect(holder)
-    elif is_instance(pool, "psycopg_pool.AsyncConnectionPool"):
-        async with pool._lock:
-            idle = _take_idle(pool)
-        for connection in idle:
-            await connection.close()
     elif is_instance(pool, "sqlalchemy.AsyncAdaptedQueuePool"):
         await sys.modules["sqlalchemy.util"].greenlet_spawn(_close_idle, pool)
     else:
         _close_idle(pool)
-
-
-def _take_idle(pool: Any) -> list[Any]:
-    """Take the idle connections out of a pool of psycopg, whose lock the caller holds."""
-    idle = [*pool._pool]
-    pool._nconns -= len(idle)
-    pool._pool.clear()
-    return idle
 
 
 def _disconnect(holder: Any) -> None:

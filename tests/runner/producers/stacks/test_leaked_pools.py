@@ -4,10 +4,11 @@ import asyncio
 from contextlib import AsyncExitStack
 
 import pytest
+from psycopg_pool import AsyncConnectionPool, ConnectionPool
 
 from rdq_runner.producers import leaked_pools
 from rdq_runner.text.logs import LogThrottle
-from tests.runner.producers.stacks.sources import ENGINES, POOLS, fail, opened
+from tests.runner.producers.stacks.sources import ENGINES, fail, opened
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.usefixtures("queue")
@@ -29,7 +30,7 @@ def new_process(monkeypatch):
     monkeypatch.setattr(leaked_pools, "_log_throttle", LogThrottle())
 
 
-@pytest.mark.parametrize("kind", [*POOLS, *ENGINES, "sessions", "async sessions"])
+@pytest.mark.parametrize("kind", ["async asyncpg pool", *ENGINES, "sessions", "async sessions"])
 def test_earlier_pools_lose_their_idle_connections_and_still_work(kind, database, db, caplog):
     async def application():
         async with AsyncExitStack() as stack:
@@ -44,6 +45,40 @@ def test_earlier_pools_lose_their_idle_connections_and_still_work(kind, database
     asyncio.run(application())
     assert db.execute("select from rdq.tasks").rowcount == 8
     assert caplog.text.count(WARNING) == 1
+
+
+@pytest.mark.parametrize("kind", ["pool", "async pool"])
+def test_the_pools_of_psycopg_that_an_application_keeps_stay_full(kind, database):
+    async def application():
+        async with AsyncExitStack() as stack:
+            pools = [await opened(kind, database, stack) for _ in range(4)]
+            turns = iter(pools)
+            for _ in pools:
+                await fail(kind, lambda: next(turns))
+            assert all(pool.get_stats()["pool_size"] >= pool.min_size > 0 for pool in pools)
+
+    asyncio.run(application())
+
+
+@pytest.mark.filterwarnings(
+    "ignore::ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning"
+)
+@pytest.mark.parametrize("kind", ["pool", "async pool"])
+def test_the_pools_of_psycopg_that_an_application_drops_end(kind, database, db):
+    def new_pool():
+        return ConnectionPool(database, open=True)
+
+    async def new_async_pool():
+        await (pool := AsyncConnectionPool(database, open=False)).open()
+        return pool
+
+    async def application():
+        before = sessions(db)
+        for _ in range(10):
+            await fail(kind, new_pool if kind == "pool" else new_async_pool)
+        await asyncio.to_thread(wait_until, lambda: len(sessions(db) - before) <= 8)
+
+    asyncio.run(application())
 
 
 @pytest.mark.parametrize("kind", ["pool", "async asyncpg pool", "psycopg engine"])
