@@ -4,7 +4,7 @@ from uuid import UUID
 
 import click
 
-from rdq_admin.cli.command import command
+from rdq_admin.cli.command import command, on_terminal
 from rdq_admin.cli.dead_letters.redrive_options import TARGET, Edit, edit_options
 from rdq_admin.cli.exits import Exit
 from rdq_admin.cli.help_sections import OF_RUNS
@@ -69,8 +69,9 @@ def redrive_dead_letters(
         edit = edit.checked(session.call("envelope", task_id=task_id, brief=True)["content_type"])
     arguments |= edit.arguments(session)
     is_edit = any(arguments.get(name) is not None for name in ("payload", "patch", "to_handler"))
-    question = "Redrive the task from its checkpoint?"
-    if is_edit and warn_of_edit(session, task_id) and not request.confirmation.ask(question):
+    # A script gets only the warning, because the redrive of one task needs no --yes.
+    must_ask = is_edit and warn_of_edit(session, task_id) and on_terminal()
+    if must_ask and not request.confirmation.ask("Redrive the task from its checkpoint?"):
         return Exit.REFUSED
     row = session.row(query("redrive", task_id=task_id, **arguments, if_life=if_life))
     output.record({"task_id": task_id, **row}, session.now)

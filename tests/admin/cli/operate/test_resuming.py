@@ -11,6 +11,7 @@ from tests.admin.cli.conftest import Rdq
 from tests.conftest import Connection
 from tests.sql.races.roles import Roles
 from tests.support.resuming import EXACT, snoozed, stuck
+from tests.support.terminal import Terminal
 
 SHOWING = [("task", "checkpoint"), ("task", "show"), ("dlq", "show")]
 
@@ -77,11 +78,14 @@ def test_a_letter_that_died_waiting_is_not_blamed_on_a_failure(rdq: Rdq, db: Con
     assert "snoozed: still waiting" in rdq("task", "list", "q", "DEAD").stdout
 
 
-def test_an_edit_warns_that_the_checkpoint_stays(rdq: Rdq, db: Connection) -> None:
+def test_an_edit_warns_that_the_checkpoint_stays(rdq: Rdq, db: Connection, database: str) -> None:
     task, warning = stuck(db, "q"), "has a checkpoint, which is kept"
     edit = ("dlq", "redrive", task, "--patch", '{"a": 1}')
-    assert warning in rdq(*edit, exits=Exit.REFUSED).stderr
-    assert warning in rdq(*edit, "--yes").stderr
+    with Terminal(database, *edit) as terminal:
+        terminal.expect("Redrive the task from its checkpoint?")
+        terminal.type("n")
+        assert terminal.ended() == Exit.REFUSED
+    assert warning in rdq(*edit).stderr
     rdq("task", "cancel", task)
     assert warning in rdq("dlq", "revert", task, "--dry-run", exits=3).stderr
     assert warning not in rdq("dlq", "redrive", task).stderr
