@@ -71,7 +71,7 @@ class _Transparent:
         with Fence():
             self._manager.__exit__(kind, error, traceback)
         if error is not None:
-            error.with_traceback(traceback)
+            BaseException.with_traceback(error, traceback)
 
     async def __aenter__(self) -> None:
         await self._manager.__aenter__()
@@ -82,4 +82,4 @@ class _Transparent:
         with Fence():
             await self._manager.__aexit__(kind, error, traceback)
         if error is not None:
-            error.with_traceback(traceback)
+            BaseException.with_traceback(error, traceback)

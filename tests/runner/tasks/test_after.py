@@ -129,6 +129,26 @@ def test_beside_a_hook_a_task_is_still_plain_data_and_its_copies_share_the_check
     assert rdq.run_one(handlers).status == "SUCCEEDED"
 
 
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_hook_changes_no_exception_that_has_its_own_with_traceback(rdq, is_async):
+    class OddError(Exception):
+        def with_traceback(self):
+            return self
+
+    def fail(task):
+        raise OddError
+
+    async def fail_async(task):
+        fail(task)
+
+    handlers = Handlers()
+    handlers.handler("h")(fail_async if is_async else fail)
+    handlers.after(lambda task, report: None)
+    rdq.create_queue("q")
+    rdq.submit("q", "h", "")
+    assert rdq.run_one(handlers).error_type.endswith("OddError")
+
+
 def test_a_hook_that_could_not_be_called_is_refused():
     for hook in (work_async, lambda task: None, lambda task, report: (yield)):
         with pytest.raises(TypeError, match="hook '"):
