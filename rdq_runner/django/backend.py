@@ -41,7 +41,8 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
       without an exception appears there as a ``RuntimeError``. ``args`` and ``kwargs`` are redacted
       like the payload, and empty if they no longer fit the function.
     - **A return value** other than None is saved before the success is reported, with one more
-      commit. It is kept as ``jsonb``, so the keys of a dict come back as text and in another order.
+      commit. It is kept as ``jsonb``, so the keys of a dict come back as text and in another order,
+      and a float from 1e16 on as an int. ``task_finished`` has the value as it was returned.
       ``return_value`` raises a `ValueError` with the reason if the value could not be stored, or is
       hidden from you. A runner that may not call ``rdq.save_result`` fails tasks before their work.
       If it loses that right later, the tasks that it has begun succeed without a value, and it logs
@@ -60,9 +61,12 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
     def __init__(self, alias: str, params: dict[str, Any]) -> None:
         super().__init__(alias, params)
         self._database = self.options.get("database", DEFAULT_DB_ALIAS)
-        self.supports_get_result = self.options.get("results", False)
-        if not isinstance(self.supports_get_result, bool):  # the text "False" would turn it on
+        # Not supports_get_result, which a subclass may have set for results of its own.
+        self._keeps_results = self.options.get("results", False)
+        if not isinstance(self._keeps_results, bool):  # the text "False" would turn it on
             raise ImproperlyConfigured(f"TASKS[{alias!r}]: the option 'results' is True or False")
+        if self._keeps_results:
+            self.supports_get_result = True
         for name in self.options.keys() - {"database", "errors", "http_errors", "results"}:
             raise ImproperlyConfigured(
                 f"TASKS[{alias!r}] has no option {name!r}; there are database, errors, http_errors"
@@ -81,7 +85,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
     def enqueue(self, task: Any, args: Any, kwargs: Any) -> Any:
         """Submit a task in the caller's transaction, and return its ``TaskResult``."""
         self.validate_task(task)
-        kind = results.StoredResult if self.supports_get_result else framework.TaskResult
+        kind = results.StoredResult if self._keeps_results else framework.TaskResult
         result = new_result(task, self.alias, args, kwargs, kind)
         args, kwargs = result.args, result.kwargs
         try:
@@ -95,10 +99,10 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             run_at += timezone.now()
         if run_at and timezone.is_naive(run_at):
             run_at = timezone.make_aware(run_at, timezone.get_default_timezone())
-        now = results.now() if self.supports_get_result else timezone.now()
+        now = results.now() if self._keeps_results else timezone.now()
         headers = {POSITIONAL: positional}
         # A runner must also know if ``using`` has led a task away from a backend with results.
-        if self.supports_get_result or _any_has_results():
+        if self._keeps_results or _any_has_results():
             headers |= results.headers(self.alias, run_at, enqueued_at=now)
         task_id = submit(
             connections[self._database],
@@ -115,7 +119,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
 
     def get_result(self, result_id: str) -> Any:
         """Read a task's ``TaskResult``, on the connection that enqueues. It needs ``results``."""
-        if not self.supports_get_result:
+        if not self._keeps_results:
             return super().get_result(result_id)
         return results.read(self, connections[self._database], result_id)
 
@@ -157,7 +161,7 @@ def databases_in_use() -> set[str]:
 def _any_has_results() -> bool:
     # By the settings, because an enqueue must not fail for another backend that cannot be loaded.
     backends = framework.task_backends.settings.values()
-    return any(each.get("OPTIONS", {}).get("results") for each in backends)
+    return any((each.get("OPTIONS") or {}).get("results") for each in backends)
 
 
 def _configured() -> list[Backend]:

@@ -153,7 +153,7 @@ def _was_enqueued_without_results(headers: dict[str, str]) -> bool:
     if (alias := headers.get(BACKEND)) is None:
         return declarations.POSITIONAL in headers
     backends = framework.task_backends
-    return alias in backends and not backends[alias].supports_get_result
+    return alias in backends and not getattr(backends[alias], "_keeps_results", False)
 
 
 def _as_enqueued(backend: Any, task: Task) -> Any:

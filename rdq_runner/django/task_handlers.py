@@ -68,7 +68,7 @@ class _Handler:
 def _run(handler: _Handler, task: Task) -> object:
     result, call = _start(handler, task)
     update(result, _return_value=(value := unless_snooze(call())))
-    if value is not None and handler.backend(task).supports_get_result:
+    if value is not None and handler.backend(task)._keeps_results:
         handler.values.keep(task, value)
     return value  # the runner refuses work that was only returned, such as a generator
 
@@ -76,7 +76,7 @@ def _run(handler: _Handler, task: Task) -> object:
 async def _run_async(handler: _Handler, task: Task) -> None:
     result, call = await sync_to_async(_start)(handler, task)
     update(result, _return_value=(value := unless_snooze(await call())))
-    if value is not None and handler.backend(task).supports_get_result:
+    if value is not None and handler.backend(task)._keeps_results:
         handler.values.keep(task, value)
 
 
@@ -85,7 +85,7 @@ def _start(handler: _Handler, task: Task) -> tuple[Any, Callable[[], Any]]:
     owner, declared = handler.backend(task), handler.declared
     if not owner.queues or task.queue in owner.queues:  # a redrive may have moved it
         declared = declared.using(backend=owner.alias, queue_name=task.queue, priority=0)
-    kind = results.StoredResult if owner.supports_get_result else framework.TaskResult
+    kind = results.StoredResult if owner._keeps_results else framework.TaskResult
     vars(task)[_RESULT] = result = new_result(declared, owner.alias, [], {}, kind)
     now, created = timezone.now(), task.created_at
     update(
@@ -100,7 +100,7 @@ def _start(handler: _Handler, task: Task) -> tuple[Any, Callable[[], Any]]:
     )
     args, kwargs = declarations.arguments(declared, task)
     update(result, args=args, kwargs=kwargs)
-    if owner.supports_get_result:
+    if owner._keeps_results:
         handler.values.check(task)
     _send("task_started", result)
     context = [framework.TaskContext(task_result=result)] if declared.takes_context else []
@@ -126,7 +126,7 @@ def _finish(task: Task, report: Report) -> None:
         try:
             raise report.error  # receivers, among them Django's log, ask sys.exc_info()
         except BaseException as raised:
-            raised.with_traceback(traceback)
+            BaseException.with_traceback(raised, traceback)
             _send("task_finished", result)
 
 

@@ -6,13 +6,14 @@ import os
 import threading
 import time
 import unittest
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from datetime import timedelta
 from importlib import import_module
 from uuid import uuid4
 
 import sentry_sdk
 from asgiref.sync import async_to_sync
+from django.conf import settings
 from django.db import connection, transaction
 from django.test import override_settings
 from django.utils import timezone
@@ -21,7 +22,7 @@ from sentry_sdk.integrations.django import DjangoIntegration
 from sentry_sdk.integrations.logging import LoggingIntegration
 
 from rdq_runner import Handlers, Runner, Snooze
-from rdq_runner.django import dsn, register_tasks
+from rdq_runner.django import Backend, dsn, register_tasks
 from rdq_runner.sentry import RdqIntegration
 from rdq_runner.testing import Sandbox
 
@@ -112,7 +113,8 @@ class Cases(unittest.TestCase):
     def test_a_value_that_cannot_be_stored_repeats_nothing(self):
         assert self.attempt(odd.enqueue("storable")).return_value == {"1": "one"}
         for reason in UNSTORABLE:
-            result = self.attempt(odd.enqueue(reason))
+            with self.assertLogs("rdq_runner", "WARNING") if reason != "limit" else nullcontext():
+                result = self.attempt(odd.enqueue(reason))
             assert (result.status, result.attempts) == ("SUCCESSFUL", 1)
             with raises(ValueError, match=reason):
                 _ = result.return_value
@@ -123,6 +125,19 @@ class Cases(unittest.TestCase):
         assert self.rows(result) == 0
         with raises(ValueError, match="without the option"):
             _ = result.return_value
+
+    def test_a_subclass_with_results_of_its_own_keeps_them(self):
+        for supports in (True, property(lambda _: True)):
+            own = type("Own", (Backend,), {"supports_get_result": supports})("plain", {})
+            assert own.supports_get_result
+            with raises(NotImplementedError):
+                own.get_result(str(uuid4()))
+
+    def test_another_backend_without_options_stops_no_enqueue(self):
+        other = {"BACKEND": f"{tasks.__name__}.backends.dummy.DummyBackend", "OPTIONS": None}
+        with override_settings(TASKS={"other": other} | settings.TASKS), transaction.atomic():
+            assert play.using(backend="plain").enqueue("return").status == "READY"
+            transaction.set_rollback(True)
 
     def test_a_cancel_is_a_failure_and_the_history_knows_that_the_work_was_done(self):
         result = self.attempt(play.enqueue("cancel", value=1))
