@@ -40,8 +40,8 @@ class RdqIntegration(Integration):
     """Sends Sentry one event for each failure that makes a dead letter.
 
     Put it among the ``integrations`` of ``sentry_sdk.init``. It applies to the runners that are
-    created after that call, and has the limits of `Handlers.after`. Retries, snoozes and the failed
-    attempts of recovery send nothing.
+    created after that call, and has the limits of `Handlers.after`. Retries and the failed attempts
+    of recovery send nothing. A snooze is an event, with its reason, only if it makes a dead letter.
 
     - **The event** has the exception with its stack, and the user, tags and breadcrumbs of that
       attempt. Its transaction is the handler. rdq adds the tags ``rdq.task_id``, ``rdq.handler``,
@@ -52,13 +52,14 @@ class RdqIntegration(Integration):
       attempt stays as it is, and so do Sentry's spans and logs. In a process without a runner,
       only the parameters of rdq's own queries are removed.
     - **The errors in rdq's log** are events too, with or without ``LoggingIntegration``.
-    - **Messages** of exceptions and of your own breadcrumbs are sent, with their URLs cut. If
-      they may quote personal data, remove them in ``before_send``.
+    - **Messages** of exceptions and of your own breadcrumbs are sent. Their URLs are cut, and so
+      are the lines in which PostgreSQL quotes a row or a query. If they may quote other personal
+      data, remove them in ``before_send``.
     - **A timeout, a callback or a child that died** has no stack. Its events are grouped by
       handler and error type. A child that timed out or died takes its breadcrumbs with it.
-    - **A child process** hands its event to the runner, so ``before_send`` gets no ``exc_info``.
-      Options such as ``ignore_errors`` and ``before_breadcrumb`` apply to it only if importing
-      the handler calls ``init``.
+    - **A child process** hands its event to the runner, so ``before_send`` gets no ``exc_info``,
+      and attachments are left out. Options such as ``ignore_errors`` and ``before_breadcrumb``
+      apply to it only if importing the handler calls ``init``.
     """
 
     identifier = "rdq"
@@ -199,7 +200,9 @@ def _send_last_failure(task: Task, report: Report) -> None:
             sentry_sdk.capture_event(_event_without_stack(task, report), tags=tags)
         elif text := notes[_CHILD_EVENT]:
             event = json.loads(text)
-            sentry_sdk.capture_event(event, tags=event.get("tags", {}) | tags)
+            # Otherwise the values that this process had at its start would replace the attempt's.
+            own = {"contexts": event.get("contexts"), "extras": event.get("extra")}
+            sentry_sdk.capture_event(event, tags=event.get("tags", {}) | tags, **own)
 
 
 def _capture_anew(error: BaseException, tags: dict[str, str]) -> None:

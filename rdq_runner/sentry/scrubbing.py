@@ -25,6 +25,8 @@ _MAX_DEPTH: Final = 10
 _URL: Final = re.compile(r"""(://)(?:[^/?#\s]*@)?([^/?#\s'"]*)(?:([/?#])\S*[^\s'",)])?""")
 # urllib3 names a path without its host, in its errors and when it logs a retry.
 _URLLIB3_PATH: Final = re.compile(r"""(url: /|url='/|\)': /)\S+""")
+# What libpq adds to an error: the key or row that was refused, or a part of the query.
+_ERROR_DETAILS: Final = re.compile(r"\n(?:DETAIL:  |CONTEXT:  |QUERY:  |LINE \d+: ).*", re.DOTALL)
 # A string of SQL, or a command of MongoDB.
 _QUERY_VALUE: Final = re.compile(r"'[^']*'|\{.*", re.DOTALL)
 _HTTP_KEYS: Final = (
@@ -87,7 +89,7 @@ def _scrubbed(value: object, depth: int) -> Any:
         return {k: _scrubbed(v, depth - 1) for k, v in value.items() if k not in _DROPPED_KEYS}
     if isinstance(value, list | tuple):
         return [_scrubbed(each, depth - 1) for each in value]
-    return _URLLIB3_PATH.sub(r"\1", _URL.sub(r"\1\2\3", value))
+    return _URLLIB3_PATH.sub(r"\1", _URL.sub(r"\1\2\3", _ERROR_DETAILS.sub("", value)))
 
 
 def _remove_arguments(breadcrumb: dict[str, Any]) -> None:

@@ -27,6 +27,7 @@ def own_scope(task):
 
 def introduce(task):
     sentry_sdk.set_extra("card", Card(task.json()["card"]))
+    sentry_sdk.set_context("order", {"of": str(task.id)})
     sentry_sdk.set_user({"id": str(task.id)})
     sentry_sdk.set_tag(str(task.id), "mine")
     sentry_sdk.add_breadcrumb(category="own", message=f"{task.id} {task.attempt_count}")

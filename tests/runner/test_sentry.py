@@ -10,6 +10,8 @@ import sys
 from pathlib import Path
 from uuid import uuid4
 
+import psycopg
+import pytest
 from psycopg.conninfo import make_conninfo
 
 from rdq_runner.sentry.scrubbing import scrubbed, without_own_queries
@@ -38,6 +40,8 @@ sentry_sdk.init(
     integrations=[RdqIntegration()],
 )
 sentry_sdk.set_tag("region", "eu")
+sentry_sdk.set_context("order", {"of": "nobody"})
+sentry_sdk.set_extra("card", "none")
 handlers = Handlers()
 handlers.around(own_scope)
 handlers.handler("thread")(work)
@@ -99,11 +103,28 @@ def test_each_death_is_one_event_with_its_own_context_and_no_secret(rdq, tmp_pat
             assert event["fingerprint"] == ["rdq", "slow", "rdq_runner.TimedOut"]
             continue
         assert (event["user"], tags[task_id]) == ({"id": task_id}, "mine")
+        assert (event["contexts"]["order"], event["extra"]["card"]) == ({"of": task_id}, "a card")
         assert error["value"].startswith("no answer from http://127.0.0.1:")
         assert error["stacktrace"]["frames"][-1]["function"] == "fail"
         *calls, request = event["breadcrumbs"]["values"]
         assert [each["message"] for each in calls] == [f"{task_id} 2", "true", "select %s, ?"]
         assert request["data"]["http.response.status_code"] == 501
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "create temp table t (c text unique); insert into t values ('4111'), ('4111')",
+        "create temp table t (c text, d text not null); insert into t values ('4111')",
+        "select '4111' from nowhere",
+        """select '{"card": "4111", }'::text::json""",
+    ],
+)
+def test_an_error_of_postgresql_loses_the_rows_and_queries_that_it_quotes(db, statement):
+    with pytest.raises(psycopg.Error, match="4111") as caught:
+        db.execute(statement)
+    event = scrubbed({"exception": {"values": [{"value": str(caught.value)}]}})
+    assert event["exception"]["values"] == [{"value": caught.value.diag.message_primary}]
 
 
 def test_an_event_that_cannot_be_scrubbed_loses_all_that_sentry_has_collected():
