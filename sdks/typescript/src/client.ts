@@ -1,4 +1,4 @@
-import { call, codeOf, isClient, isPool, type Queryable, survivePoolErrors } from "./database.js";
+import { call, codeOf, hasOwnQuery, isClient, isPool, type Queryable, survivePoolErrors } from "./database.js";
 import { type Envelope, parseEnvelope } from "./envelope.js";
 import { describeFailure, once } from "./failure.js";
 import { newId, warnOfWrongId } from "./ids.js";
@@ -265,9 +265,10 @@ export class Rdq {
     return store(this.#db, { patience: this.#patience, isLimited: true, callError, submit });
   }
 
-  /** Submits tasks, each once. Only failed calls wait, and only on a pool: an adapter may be in a transaction. */
+  /** Submits tasks, each once. Only failed calls wait, and only on a plain pool: others may be in a transaction. */
   async #storeAll(tasks: Encoded[], send: (db: Queryable) => Promise<Submitted[]>): Promise<Submitted[]> {
-    if (!isPool(this.#db) || !tasks.some(({ options }) => options.error)) return send(this.#db);
+    const hasFailed = tasks.some(({ options }) => options.error);
+    if (!hasFailed || !isPool(this.#db) || hasOwnQuery(this.#db)) return send(this.#db);
     for (const { options } of tasks) options.task_id ??= newId();
     let answers: Submitted[] = [];
     const submit = async (db: Queryable) =>

@@ -56,6 +56,15 @@ export function isPool(db: Queryable): db is pg.Pool {
   return "idleCount" in db;
 }
 
+/** Tells whether a subclass or a patch has replaced a pool's `query`, as to join the request's transaction. */
+export function hasOwnQuery(pool: pg.Pool): boolean {
+  let definitions = 0;
+  for (let level: object | null = pool; level; level = Reflect.getPrototypeOf(level)) {
+    if (Object.hasOwn(level, "query")) definitions++;
+  }
+  return definitions > 1;
+}
+
 /** Tells whether this is a single connection of pg. */
 export function isClient(db: Queryable): boolean {
   return "getTypeParser" in db;

@@ -23,6 +23,17 @@ test("a submit with an error needs no right to set_config, and commits no open t
   assert.deepEqual(await statuses(type.queue), ["PENDING"]);
 });
 
+test("a submit with an error stays in the transaction that a pool's own query joins", async (t) => {
+  const [type, client] = [await newType(), await pool.connect()];
+  const joining = Object.assign(new pg.Pool(), { query: client.query.bind(client) });
+  t.after(() => client.release(true));
+  t.after(() => joining.end());
+  await client.query("begin");
+  await new Rdq(joining).submit(type, 1, { error: down });
+  await client.query("rollback");
+  assert.deepEqual(await statuses(type.queue), []);
+});
+
 await describe("a guard", { concurrency: true }, () => {
   test("gives up on a full pool, says why, and neither stores later nor keeps a connection", async (t) => {
     const [type, full] = [await newType(), new pg.Pool({ max: 1 })];
