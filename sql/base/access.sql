@@ -173,7 +173,7 @@ as $$
         withhold, letters_to_review, review_letters, left_out, source_groups, group_warnings,
         work, _work_on_one, _sql_runner, _check_work, _upkeep_and_warn, _session_settings, _setting_names, _restore_settings,
         _statement_timeout, _dotted_strings, _holds_advisory_lock, _temporary_objects, _drop_temporary, _try_to_drop,
-        _try_to_drop_as_owner, _pinned_type, _plan_with}' || rdq._handler_functions()),
+        _try_to_drop_as_owner, _pinned_type, _plan_with, _strings_of_relations}' || rdq._handler_functions()),
     ('viewer', '{viewer}',
       '{version, revision, my_access, tasks, queues, queue_settings, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
         dead_letter_trends, code_versions, cause_notes, redrive_progress, redrive_outlook, redrive_slow_start, cause_name, fix_evidence, cause_standing,

@@ -3,6 +3,8 @@
 -- So the session's objects are listed before a handler runs, and all others are removed after it. That happens in the
 -- transaction of its work, so no cancel can come between the two. session.sql does the same for settings.
 --
+-- A hardened database may hide a catalogue from the caller. What cannot be listed stays, and fails no task.
+--
 -- A guard removes nothing. Its call is an ordinary one in its caller's session, who may want to read what it leaves.
 
 -- Returns the tables, views, sequences, types, functions and other objects in this session's temporary schema.
@@ -19,6 +21,8 @@ begin
     from pg_catalog.pg_depend d
     where d.refclassid = 'pg_catalog.pg_namespace'::regclass and d.refobjid = pg_catalog.pg_my_temp_schema()
   );
+exception when insufficient_privilege then
+  return '{}';  -- so that none is dropped
 end
 $$;
 
@@ -58,10 +62,12 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   comments constant text := E'--[^\n]*|/[*]([^*]|[*]+[^*/])*[*]+/';
+  -- A string may look like a comment or a "begin". A quote may also lie in dollar quotes, so both readings are tried.
+  comments_and_strings constant text := comments || '|''[^'']*''';
   declare_section constant text := E'\\mdeclare\\M(.*?)\\mbegin\\M';
   -- The variable, its type, and then brackets or a first value, if any. It does not match the type of a column.
   declaration constant text :=
-    E'^\\s*(\\w+)\\s+(?:constant\\s+)?(?:pg_temp[.])?"?(\\w+)\\M"?(?:%rowtype)?\\s*([^.%"\\s].*)?$';
+    E'^\\s*(\\w+|"[^"]+")\\s+(?:constant\\s+)?(?:pg_temp[.])?"?(\\w+)\\M"?(?:%rowtype)?\\s*([^.%"\\s].*)?$';
   leftover record;
 begin
   for leftover in
@@ -77,12 +83,17 @@ begin
         where not rdq._is_built_in(p.oid) and p.pronamespace not in ('rdq'::regnamespace, pg_my_temp_schema())
         offset 0
       ) p
-      cross join regexp_replace(lower(p.prosrc), comments, ' ', 'g') code
+      cross join unnest(array[comments, comments_and_strings]) ignored
+      cross join regexp_replace(lower(p.prosrc), ignored, ' ', 'g') code
       cross join regexp_matches(code, declare_section, 'g') section
       cross join string_to_table(section[1], ';') line
       cross join regexp_match(line, declaration) parts
-      where strpos(lower(p.prosrc), lower(leftover.typname)) > 0 and parts[2] = lower(leftover.typname)
-        and (leftover.typtype <> 'c' or parts[3] is not null or code ~ (E'[\\s;]' || parts[1] || E'\\s*:?='))
+      where strpos(lower(p.prosrc), lower(leftover.typname)) > 0 and case
+        when parts[2] = '_' || lower(leftover.typname) then true  -- the name of its array type
+        when parts[2] is distinct from lower(leftover.typname) then false
+        when leftover.typtype <> 'c' or parts[3] is not null or starts_with(parts[1], '"') then true
+        else code ~ (E'[\\s;.]' || parts[1] || E'\\s*:?=')
+      end
     ) then
       return leftover.typname;
     end if;
@@ -154,6 +165,8 @@ begin
     union all
     select 'deallocate ' || pg_catalog.quote_ident(s.name) from pg_catalog.pg_prepared_statement() s where s.from_sql
   );
+exception when insufficient_privilege then
+  return '{}';  -- so that none is closed
 end
 $$;
 

@@ -23,6 +23,41 @@ as $$
     and strpos(c.bytes, format(' %s ', ascii('.'))) > 0
 $$;
 
+-- Returns the strings with a dot in views, rules, defaults, constraints and triggers. Warns if the caller may not read
+-- one of their catalogues.
+create or replace function rdq._strings_of_relations() returns text[]
+language plpgsql stable
+-- Runs with the settings of _setting_names().
+as $$
+begin
+  return array(
+    with expression (tree) as (
+      select unnest(array[r.ev_qual::text, r.ev_action::text])
+      from pg_rewrite r
+      join pg_class c on c.oid = r.ev_class
+      where not rdq._is_built_in(r.oid) and c.relnamespace <> to_regnamespace('rdq')
+      union all
+      select d.adbin::text from pg_attrdef d
+      union all
+      select t.typdefaultbin::text from pg_type t
+      union all
+      select c.conbin::text from pg_constraint c
+      union all
+      select t.tgqual::text from pg_trigger t
+    )
+    select a.argument collate "C"
+    from pg_trigger t, string_to_table(encode(t.tgargs, 'escape'), E'\\000') a (argument)
+    where t.tgnargs > 0 and a.argument like '%.%'
+    union
+    select rdq._dotted_strings(e.tree) from expression e where e.tree is not null
+  );
+exception when insufficient_privilege then
+  raise warning 'rdq: handlers get only those of your custom settings that a function or a policy names: %', sqlerrm
+    using hint = 'Give any other to the role, with "alter role ... set".';
+  return '{}';
+end
+$$;
+
 -- Returns the settings that this session may have set: those that PostgreSQL lists, and those that stored code names.
 create or replace function rdq._setting_names() returns text[]
 language sql stable
@@ -40,19 +75,6 @@ as $$
     select unnest(array[r.prosqlbody::text, r.proargdefaults::text]) from routine r
     union all
     select unnest(array[p.polqual::text, p.polwithcheck::text]) from pg_policy p
-    union all
-    select unnest(array[r.ev_qual::text, r.ev_action::text])
-    from pg_rewrite r
-    join pg_class c on c.oid = r.ev_class
-    where not rdq._is_built_in(r.oid) and c.relnamespace <> to_regnamespace('rdq')
-    union all
-    select d.adbin::text from pg_attrdef d
-    union all
-    select t.typdefaultbin::text from pg_type t
-    union all
-    select c.conbin::text from pg_constraint c
-    union all
-    select t.tgqual::text from pg_trigger t
   )
   select array(
     select s.name collate "C"
@@ -64,10 +86,8 @@ as $$
     select m.found[1]
     from routine r, regexp_matches(r.prosrc collate "C", E'[''$]([^\\s''$]+[.][^\\s''$]+)(?=[''$])', 'g') m (found)
     union
-    select a.argument
-    from pg_trigger t, string_to_table(encode(t.tgargs, 'escape'), E'\\000') a (argument)
-    where t.tgnargs > 0 and a.argument like '%.%'
-    union
     select rdq._dotted_strings(e.tree) from expression e where e.tree is not null
+    union
+    select unnest(rdq._strings_of_relations())
   )
 $$;

@@ -14,7 +14,7 @@ declare
   poll_seconds constant double precision := 0.2;
   runner constant text := rdq._sql_runner(pg_catalog.pg_backend_pid(), pg_catalog.clock_timestamp());
   settings jsonb;
-  caller_holds_locks boolean;
+  may_unlock boolean;
   -- The timeout counts for the whole call and cannot be restarted. So each handler gets at least half of it.
   half_timeout_at constant timestamptz := pg_catalog.statement_timestamp() + rdq._statement_timeout() / 2;
   until timestamptz;
@@ -37,7 +37,8 @@ begin
     end if;
   end;
   commit;
-  caller_holds_locks := rdq._holds_advisory_lock();
+  may_unlock := not rdq._holds_advisory_lock()
+    and pg_catalog.has_function_privilege('pg_catalog.pg_advisory_unlock_all()', 'execute');
   perform rdq.policies(queues), rdq._check_handlers(handlers), rdq._check_work(span), rdq._plan_with('');
   settings := rdq._session_settings();
   -- So the first task gets what all others get.
@@ -68,7 +69,7 @@ begin
       continue;
     end if;
     empty_claims := 0;
-    if not caller_holds_locks then
+    if may_unlock then
       -- After the commit, so that the next holder of a handler's lock sees its work.
       perform pg_catalog.pg_advisory_unlock_all();
     end if;

@@ -12,6 +12,7 @@ EACH = "jsonb_build_object('n', n)) from generate_series(1, %s) n"
 GUARD = f"select rdq.guard('q', 'jobs', 'report', {EACH}"
 SUBMIT = f"select rdq.submit('q', 'report', {EACH}"
 TABLES = "select relname from pg_class where relnamespace = pg_my_temp_schema()"
+OWNER = "select nspowner::regrole::text from pg_namespace where nspname = 'rdq'"
 # A row of an earlier task would violate the key of the ledger.
 SCRATCH = """
     create temporary table if not exists scratch (id int);
@@ -67,7 +68,7 @@ def assert_all_done(db, count=TASKS):
 @pytest.mark.parametrize("own", [[], ["mine"]], ids=["alone", "beside the caller's"])
 def test_temporary_objects_end_with_their_task(db, caller, own, security):
     define(db, EVERY_KIND, security)
-    owner = value(db, "select nspowner::regrole::text from pg_namespace where nspname = 'rdq'")
+    owner = value(db, OWNER)
     db.execute(f"""
         alter function jobs.report owner to {owner};
         grant usage on schema jobs to {owner}; grant all on jobs.ledger to {owner}""")
@@ -137,6 +138,28 @@ def test_an_advisory_lock_ends_with_its_task_but_the_callers_stays(db, connect):
     assert 77 in column(session, held)
 
 
+@pytest.mark.parametrize(
+    "hidden",
+    [
+        "function pg_advisory_unlock_all",
+        "function pg_cursor, pg_prepared_statement",
+        "table pg_depend, pg_rewrite, pg_trigger",
+    ],
+)
+def test_a_caller_without_rights_that_only_the_cleaning_needs_runs_its_tasks(db, caller, hidden):
+    define(db, "create temporary table if not exists t (); insert into jobs.ledger values (n);")
+    session = caller("worker")
+    owner = value(db, OWNER)
+    right = "execute" if hidden.startswith("function") else "select"
+    db.execute(f"revoke all on {hidden} from public; grant {right} on {hidden} to {owner}")
+    try:
+        work(db, session)
+    finally:
+        db.execute(f"revoke all on {hidden} from {owner}; grant {right} on {hidden} to public")
+
+    assert_all_done(db)
+
+
 def test_the_caller_of_a_guard_can_read_what_its_calls_have_left(db):
     define(db, "create temporary table if not exists seen (id int); insert into seen values (n);")
 
@@ -159,6 +182,11 @@ def test_each_task_can_use_the_row_type_of_its_temporary_table(db):
         ("v scratch[]", "select array_agg(s) into v from scratch s", True),
         ("i int; -- to begin with\n V pg_temp.Scratch%ROWTYPE", "v := row(1)", True),
         ("v constant scratch := row(1)", "null", True),
+        ("v _scratch", "v := array(select s from scratch s)", True),
+        ('"My (row" scratch', '"My (row" := row(1)', True),
+        ("i int", "<<b>> declare v scratch; begin b.v := row(1); end", True),
+        ("s text := '--'; t text := 'begin'; v scratch", "v := row(1)", True),
+        ("s text := $q$it's$q$; v scratch; t text := ''", "v := row(1)", True),
         ("v mood", "select 'calm' into v", True),
         ("v scratch%rowtype; i scratch.id%type", "select * into v from scratch; i := v.id", False),
     ],
