@@ -53,8 +53,8 @@ begin
   -- Roles that have access already get what this version has added to their capabilities.
   perform rdq._grant(r.rolname, a.capability) from rdq.access a join pg_roles r on r.oid = a.role;
   perform rdq._extend_table_grants(substring(version_before from '^0[.]2[.]([0-9]+)$')::integer);
-  perform rdq._extend_handler_grants();
-  perform rdq._warn_of_missing_capabilities() where has_table_privilege('pg_stat_activity', 'select');
+  perform rdq._extend_sequence_grants(), rdq._extend_handler_grants();
+  perform rdq._warn_of_missing_capabilities();
 
   perform rdq._adopt_runs(), rdq._adopt_incidents();
   -- Revisions up to 12 have left no notes.

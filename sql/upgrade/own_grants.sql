@@ -1,7 +1,8 @@
 -- Own grants: extends what a user has granted by hand to the new objects without which it would stop working.
 
--- Gives each role those privileges on the tables since a revision that it has on every earlier table. pg_dump fails at
--- a table that it cannot read.
+-- Gives each role those privileges on the tables since a revision that it has on most earlier tables. pg_dump fails at
+-- a table that it cannot read, and a backup may leave out a few, such as the tokens. A role that is kept from the
+-- payloads gets nothing, because checkpoints are like them.
 create or replace function rdq._extend_table_grants(revision_before integer) returns void
 language plpgsql
 as $$
@@ -21,7 +22,7 @@ declare
 begin
   for command in
     with earlier as (
-      select c.oid, c.relacl, c.relowner
+      select c.oid, c.relname, c.relacl, c.relowner
       from pg_class c
       where c.relnamespace = 'rdq'::regnamespace and c.relkind = 'r' and c.relname <> all (added)
     )
@@ -30,9 +31,27 @@ begin
     cross join aclexplode(e.relacl) a
     where a.grantee not in (0, e.relowner)
     group by a.grantee, a.privilege_type
-    having count(distinct e.oid) = (select count(*) from earlier)
+    having 2 * count(distinct e.oid) > (select count(*) from earlier) and bool_or(e.relname = 'task')
   loop
     execute command;
+  end loop;
+end
+$$;
+
+-- Lets each role that may load the table of the horizon set its sequences, as the restore of a dump does.
+create or replace function rdq._extend_sequence_grants() returns void
+language plpgsql
+as $$
+declare
+  loader regrole;
+begin
+  for loader in
+    select a.grantee
+    from pg_class c
+    cross join aclexplode(c.relacl) a
+    where c.oid = 'rdq.horizon'::regclass and a.privilege_type = 'INSERT' and a.grantee not in (0, c.relowner)
+  loop
+    execute format('grant update on rdq.horizon_era, rdq.horizon_time to %s', loader);
   end loop;
 end
 $$;

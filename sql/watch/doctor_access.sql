@@ -107,6 +107,8 @@ begin
   for missing in select * from rdq._doctor_missing_capabilities() loop
     raise warning '%: %. Mend it with: %', missing.subject, missing.finding, missing.advice;
   end loop;
+exception when insufficient_privilege then
+  null;  -- a hardened database hides its sessions or its roles' members, and this advice must not stop an upgrade
 end
 $$;
 

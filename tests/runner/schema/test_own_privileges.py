@@ -23,17 +23,21 @@ WRAPPER = """
 
 
 def test_roles_with_grants_of_their_own_go_on_after_an_upgrade(new_role, bare, release_of):
-    backup, reader, definer, caller = (new_role() for _ in range(4))
+    backup, partial, loader, blind, reader, definer, caller = (new_role() for _ in range(7))
     release_of(LATEST).install(bare)
     execute(
         superuser := as_superuser(bare),
         f"""{WRAPPER}; alter function jobs.try owner to {definer};
         grant usage on schema rdq, jobs to {backup}, {reader}, {definer}, {caller};
-        grant select on all tables in schema rdq to {backup};
+        grant select on all tables in schema rdq to {backup}, {partial}, {blind};
+        revoke select on rdq.token from {partial};
+        revoke select on rdq.task from {blind};
+        grant usage on schema rdq to {loader};
+        grant all on all tables in schema rdq to {loader};
         grant select on rdq.task to {reader};
         grant execute on all functions in schema rdq to {definer};
         select rdq.create_queue('q'), rdq.grant_access('{caller}', 'admin');
-        revoke select on pg_locks, pg_stat_activity from public""",
+        revoke select on pg_locks, pg_stat_activity, pg_auth_members from public""",
     )
 
     migrate(bare)
@@ -44,3 +48,14 @@ def test_roles_with_grants_of_their_own_go_on_after_an_upgrade(new_role, bare, r
     assert execute(as_caller, "select jobs.try()") == [("FAILS",)]
     assert execute(superuser, TABLES_WITH.format(backup, "insert, update, delete")) == []
     assert execute(superuser, TABLES_WITH.format(reader, "select")) == [("task",)]
+    every, most, without_payloads = (
+        {*execute(superuser, TABLES_WITH.format(role, "select"))}
+        for role in (backup, partial, blind)
+    )
+    assert every - most == {("token",)}
+    assert {("task",), ("saved_value",)} <= every - without_payloads
+    # As in the dump of the data.
+    restore = "select setval('rdq.horizon_era', 1, false), setval('rdq.horizon_time', 1, false)"
+    assert execute(make_conninfo(bare, options=f"-c role={loader}"), restore) == [(1, 1)]
+    may_set = f"select has_sequence_privilege('{backup}', 'rdq.horizon_era', 'update')"
+    assert execute(superuser, may_set) == [(False,)]
