@@ -28,7 +28,7 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.30', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.31', 'dev', '-1.') || '.0', '.')::integer[]
   then
     set local rdq.upgrade_tables = '{}';
     set local rdq.upgrade_functions = on;
@@ -2369,7 +2369,7 @@ $$;
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.30';
+return '0.2.31';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
@@ -38357,6 +38357,8 @@ $$;
 -- So the session's objects are listed before a handler runs, and all others are removed after it. That happens in the
 -- transaction of its work, so no cancel can come between the two. session.sql does the same for settings.
 --
+-- A hardened database may hide a catalogue from the caller. What cannot be listed stays, and fails no task.
+--
 -- A guard removes nothing. Its call is an ordinary one in its caller's session, who may want to read what it leaves.
 
 -- Returns the tables, views, sequences, types, functions and other objects in this session's temporary schema.
@@ -38373,6 +38375,8 @@ begin
     from pg_catalog.pg_depend d
     where d.refclassid = 'pg_catalog.pg_namespace'::regclass and d.refobjid = pg_catalog.pg_my_temp_schema()
   );
+exception when insufficient_privilege then
+  return '{}';  -- so that none is dropped
 end
 $$;
 
@@ -38412,10 +38416,12 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   comments constant text := E'--[^\n]*|/[*]([^*]|[*]+[^*/])*[*]+/';
+  -- A string may look like a comment or a "begin". A quote may also lie in dollar quotes, so both readings are tried.
+  comments_and_strings constant text := comments || '|''[^'']*''';
   declare_section constant text := E'\\mdeclare\\M(.*?)\\mbegin\\M';
   -- The variable, its type, and then brackets or a first value, if any. It does not match the type of a column.
   declaration constant text :=
-    E'^\\s*(\\w+)\\s+(?:constant\\s+)?(?:pg_temp[.])?"?(\\w+)\\M"?(?:%rowtype)?\\s*([^.%"\\s].*)?$';
+    E'^\\s*(\\w+|"[^"]+")\\s+(?:constant\\s+)?(?:pg_temp[.])?"?(\\w+)\\M"?(?:%rowtype)?\\s*([^.%"\\s].*)?$';
   leftover record;
 begin
   for leftover in
@@ -38431,12 +38437,17 @@ begin
         where not rdq._is_built_in(p.oid) and p.pronamespace not in ('rdq'::regnamespace, pg_my_temp_schema())
         offset 0
       ) p
-      cross join regexp_replace(lower(p.prosrc), comments, ' ', 'g') code
+      cross join unnest(array[comments, comments_and_strings]) ignored
+      cross join regexp_replace(lower(p.prosrc), ignored, ' ', 'g') code
       cross join regexp_matches(code, declare_section, 'g') section
       cross join string_to_table(section[1], ';') line
       cross join regexp_match(line, declaration) parts
-      where strpos(lower(p.prosrc), lower(leftover.typname)) > 0 and parts[2] = lower(leftover.typname)
-        and (leftover.typtype <> 'c' or parts[3] is not null or code ~ (E'[\\s;]' || parts[1] || E'\\s*:?='))
+      where strpos(lower(p.prosrc), lower(leftover.typname)) > 0 and case
+        when parts[2] = '_' || lower(leftover.typname) then true  -- the name of its array type
+        when parts[2] is distinct from lower(leftover.typname) then false
+        when leftover.typtype <> 'c' or parts[3] is not null or starts_with(parts[1], '"') then true
+        else code ~ (E'[\\s;.]' || parts[1] || E'\\s*:?=')
+      end
     ) then
       return leftover.typname;
     end if;
@@ -38508,6 +38519,8 @@ begin
     union all
     select 'deallocate ' || pg_catalog.quote_ident(s.name) from pg_catalog.pg_prepared_statement() s where s.from_sql
   );
+exception when insufficient_privilege then
+  return '{}';  -- so that none is closed
 end
 $$;
 
@@ -38738,6 +38751,41 @@ as $$
     and strpos(c.bytes, format(' %s ', ascii('.'))) > 0
 $$;
 
+-- Returns the strings with a dot in views, rules, defaults, constraints and triggers. Warns if the caller may not read
+-- one of their catalogues.
+create or replace function rdq._strings_of_relations() returns text[]
+language plpgsql stable
+-- Runs with the settings of _setting_names().
+as $$
+begin
+  return array(
+    with expression (tree) as (
+      select unnest(array[r.ev_qual::text, r.ev_action::text])
+      from pg_rewrite r
+      join pg_class c on c.oid = r.ev_class
+      where not rdq._is_built_in(r.oid) and c.relnamespace <> to_regnamespace('rdq')
+      union all
+      select d.adbin::text from pg_attrdef d
+      union all
+      select t.typdefaultbin::text from pg_type t
+      union all
+      select c.conbin::text from pg_constraint c
+      union all
+      select t.tgqual::text from pg_trigger t
+    )
+    select a.argument collate "C"
+    from pg_trigger t, string_to_table(encode(t.tgargs, 'escape'), E'\\000') a (argument)
+    where t.tgnargs > 0 and a.argument like '%.%'
+    union
+    select rdq._dotted_strings(e.tree) from expression e where e.tree is not null
+  );
+exception when insufficient_privilege then
+  raise warning 'rdq: handlers get only those of your custom settings that a function or a policy names: %', sqlerrm
+    using hint = 'Give any other to the role, with "alter role ... set".';
+  return '{}';
+end
+$$;
+
 -- Returns the settings that this session may have set: those that PostgreSQL lists, and those that stored code names.
 create or replace function rdq._setting_names() returns text[]
 language sql stable
@@ -38755,19 +38803,6 @@ as $$
     select unnest(array[r.prosqlbody::text, r.proargdefaults::text]) from routine r
     union all
     select unnest(array[p.polqual::text, p.polwithcheck::text]) from pg_policy p
-    union all
-    select unnest(array[r.ev_qual::text, r.ev_action::text])
-    from pg_rewrite r
-    join pg_class c on c.oid = r.ev_class
-    where not rdq._is_built_in(r.oid) and c.relnamespace <> to_regnamespace('rdq')
-    union all
-    select d.adbin::text from pg_attrdef d
-    union all
-    select t.typdefaultbin::text from pg_type t
-    union all
-    select c.conbin::text from pg_constraint c
-    union all
-    select t.tgqual::text from pg_trigger t
   )
   select array(
     select s.name collate "C"
@@ -38779,11 +38814,9 @@ as $$
     select m.found[1]
     from routine r, regexp_matches(r.prosrc collate "C", E'[''$]([^\\s''$]+[.][^\\s''$]+)(?=[''$])', 'g') m (found)
     union
-    select a.argument
-    from pg_trigger t, string_to_table(encode(t.tgargs, 'escape'), E'\\000') a (argument)
-    where t.tgnargs > 0 and a.argument like '%.%'
-    union
     select rdq._dotted_strings(e.tree) from expression e where e.tree is not null
+    union
+    select unnest(rdq._strings_of_relations())
   )
 $$;
 
@@ -38840,7 +38873,7 @@ declare
   poll_seconds constant double precision := 0.2;
   runner constant text := rdq._sql_runner(pg_catalog.pg_backend_pid(), pg_catalog.clock_timestamp());
   settings jsonb;
-  caller_holds_locks boolean;
+  may_unlock boolean;
   -- The timeout counts for the whole call and cannot be restarted. So each handler gets at least half of it.
   half_timeout_at constant timestamptz := pg_catalog.statement_timestamp() + rdq._statement_timeout() / 2;
   until timestamptz;
@@ -38863,7 +38896,8 @@ begin
     end if;
   end;
   commit;
-  caller_holds_locks := rdq._holds_advisory_lock();
+  may_unlock := not rdq._holds_advisory_lock()
+    and pg_catalog.has_function_privilege('pg_catalog.pg_advisory_unlock_all()', 'execute');
   perform rdq.policies(queues), rdq._check_handlers(handlers), rdq._check_work(span), rdq._plan_with('');
   settings := rdq._session_settings();
   -- So the first task gets what all others get.
@@ -38894,7 +38928,7 @@ begin
       continue;
     end if;
     empty_claims := 0;
-    if not caller_holds_locks then
+    if may_unlock then
       -- After the commit, so that the next holder of a handler's lock sees its work.
       perform pg_catalog.pg_advisory_unlock_all();
     end if;
@@ -44855,6 +44889,8 @@ begin
   for missing in select * from rdq._doctor_missing_capabilities() loop
     raise warning '%: %. Mend it with: %', missing.subject, missing.finding, missing.advice;
   end loop;
+exception when insufficient_privilege then
+  null;  -- a hardened database hides its sessions or its roles' members, and this advice must not stop an upgrade
 end
 $$;
 
@@ -47801,7 +47837,7 @@ as $$
         withhold, letters_to_review, review_letters, left_out, source_groups, group_warnings,
         work, _work_on_one, _sql_runner, _check_work, _upkeep_and_warn, _session_settings, _setting_names, _restore_settings,
         _statement_timeout, _dotted_strings, _holds_advisory_lock, _temporary_objects, _drop_temporary, _try_to_drop,
-        _try_to_drop_as_owner, _pinned_type, _plan_with}' || rdq._handler_functions()),
+        _try_to_drop_as_owner, _pinned_type, _plan_with, _strings_of_relations}' || rdq._handler_functions()),
     ('viewer', '{viewer}',
       '{version, revision, my_access, tasks, queues, queue_settings, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
         dead_letter_trends, code_versions, cause_notes, redrive_progress, redrive_outlook, redrive_slow_start, cause_name, fix_evidence, cause_standing,
@@ -47954,8 +47990,9 @@ $$;
 
 -- Own grants: extends what a user has granted by hand to the new objects without which it would stop working.
 
--- Gives each role those privileges on the tables since a revision that it has on every earlier table. pg_dump fails at
--- a table that it cannot read.
+-- Gives each role those privileges on the tables since a revision that it has on most earlier tables. pg_dump fails at
+-- a table that it cannot read, and a backup may leave out a few, such as the tokens. A role that is kept from the
+-- payloads gets nothing, because checkpoints are like them.
 create or replace function rdq._extend_table_grants(revision_before integer) returns void
 language plpgsql
 as $$
@@ -47975,7 +48012,7 @@ declare
 begin
   for command in
     with earlier as (
-      select c.oid, c.relacl, c.relowner
+      select c.oid, c.relname, c.relacl, c.relowner
       from pg_class c
       where c.relnamespace = 'rdq'::regnamespace and c.relkind = 'r' and c.relname <> all (added)
     )
@@ -47984,9 +48021,27 @@ begin
     cross join aclexplode(e.relacl) a
     where a.grantee not in (0, e.relowner)
     group by a.grantee, a.privilege_type
-    having count(distinct e.oid) = (select count(*) from earlier)
+    having 2 * count(distinct e.oid) > (select count(*) from earlier) and bool_or(e.relname = 'task')
   loop
     execute command;
+  end loop;
+end
+$$;
+
+-- Lets each role that may load the table of the horizon set its sequences, as the restore of a dump does.
+create or replace function rdq._extend_sequence_grants() returns void
+language plpgsql
+as $$
+declare
+  loader regrole;
+begin
+  for loader in
+    select a.grantee
+    from pg_class c
+    cross join aclexplode(c.relacl) a
+    where c.oid = 'rdq.horizon'::regclass and a.privilege_type = 'INSERT' and a.grantee not in (0, c.relowner)
+  loop
+    execute format('grant update on rdq.horizon_era, rdq.horizon_time to %s', loader);
   end loop;
 end
 $$;
@@ -48163,8 +48218,8 @@ begin
   -- Roles that have access already get what this version has added to their capabilities.
   perform rdq._grant(r.rolname, a.capability) from rdq.access a join pg_roles r on r.oid = a.role;
   perform rdq._extend_table_grants(substring(version_before from '^0[.]2[.]([0-9]+)$')::integer);
-  perform rdq._extend_handler_grants();
-  perform rdq._warn_of_missing_capabilities() where has_table_privilege('pg_stat_activity', 'select');
+  perform rdq._extend_sequence_grants(), rdq._extend_handler_grants();
+  perform rdq._warn_of_missing_capabilities();
 
   perform rdq._adopt_runs(), rdq._adopt_incidents();
   -- Revisions up to 12 have left no notes.
