@@ -53,6 +53,11 @@ class Network:
         """How many have connected since it is silent."""
         return len(self._waiting)
 
+    @property
+    def is_cut(self) -> bool:
+        """Whether it is cut. Others can see a commit before its confirmation has cut it."""
+        return self._cut
+
     def silence(self) -> None:
         """Let nothing through from now on."""
         with self._lock:

@@ -114,7 +114,7 @@ def test_a_lost_answer_makes_no_second_task_even_if_the_first_is_running(kind, n
         async with failing(network.dsn, kind) as calls:
             network.cut_at_commit()
             waiting = calls()
-            await until(lambda: db.execute(claim).rowcount)
+            await until(lambda: network.is_cut and db.execute(claim).rowcount)
             network.restore()
             assert [tuple(await waiting)] == db.execute("select id from rdq.task").fetchall()
 
@@ -129,7 +129,7 @@ def test_a_lost_answer_doubles_no_task_of_a_batch_with_errors(network, db):
     async def story():
         network.cut_at_commit()
         call = asyncio.create_task(asyncio.to_thread(submit_many, network.dsn, "q", tasks))
-        await until(lambda: stored(db))
+        await until(lambda: network.is_cut and stored(db))
         network.restore()
         assert len({*await call}) == 3
 
