@@ -61,6 +61,7 @@ ADAPTED: Final[dict[str, str]] = {
     ),
     "scenes import ROUTES, Scene": "scenes import EXAMPLES, ROUTES, Scene",
     "(route, {}) for route in ROUTES": "(route, {}) for route in EXAMPLES",
+    '"--checks=all"': '"--checks=all", "--exclude-path-regex=/(why|snooze|[a-z-]*checkpoint)$"',
     "{*requests} == {*SERVICE.methods_by_name}": "{*requests} <= {*SERVICE.methods_by_name}",
     'only_in_json |= {"cause",': 'only_in_json |= {"code_version", "cause",',
     # Inventory: a Celery worker has one more connection, for a check at its start. It is no call's.
