@@ -1,13 +1,11 @@
 """Hands the runner what a task of Django has returned. It is saved with the report."""
 
 import json
-import logging
 
 from rdq_runner.django.framework import framework
 from rdq_runner.tasks.outcomes import CheckpointRefused
 from rdq_runner.tasks.saved_values import Result, as_json
 from rdq_runner.tasks.task import Task, store_of
-from rdq_runner.text.logs import log
 
 
 class ReturnValues:
@@ -28,8 +26,6 @@ class ReturnValues:
             result = Result(_as_json(value), None, self._check_again)
         except CheckpointRefused as refusal:
             result = Result(None, str(refusal), self._check_again)
-            fields = {"task": str(task.id), "queue": task.queue, "handler": task.handler}
-            log(logging.WARNING, "result cannot be stored", **fields, reason=result.problem)
         store_of(task).result = result
 
     def _check_again(self) -> None:

@@ -43,8 +43,9 @@ def save_result(rdq: Functions, lease: Lease, result: Result) -> None:
 
 
 def _save_value_or_problem(rdq: Functions, lease: Lease, result: Result) -> None:
+    problem = result.problem
     try:
-        rdq.saved_value("save_result", lease.claim, [result.text, result.problem])
+        rdq.saved_value("save_result", lease.claim, [result.text, problem])
     except psycopg.Error as error:
         if isinstance(error, psycopg.DataError):  # its message may quote the value
             problem = f"the database cannot store the value: {type(error).__name__}"
@@ -53,3 +54,5 @@ def _save_value_or_problem(rdq: Functions, lease: Lease, result: Result) -> None
         else:
             raise
         rdq.saved_value("save_result", lease.claim, [None, problem])
+    if problem:
+        log(logging.WARNING, "result cannot be stored", **lease.labels, reason=problem)

@@ -6,7 +6,7 @@ import os
 import threading
 import time
 import unittest
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
 from datetime import timedelta
 from importlib import import_module
 from uuid import uuid4
@@ -113,7 +113,7 @@ class Cases(unittest.TestCase):
     def test_a_value_that_cannot_be_stored_repeats_nothing(self):
         assert self.attempt(odd.enqueue("storable")).return_value == {"1": "one"}
         for reason in UNSTORABLE:
-            with self.assertLogs("rdq_runner", "WARNING") if reason != "limit" else nullcontext():
+            with self.assertLogs("rdq_runner", "WARNING"):
                 result = self.attempt(odd.enqueue(reason))
             assert (result.status, result.attempts) == ("SUCCESSFUL", 1)
             with raises(ValueError, match=reason):
