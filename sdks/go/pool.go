@@ -17,6 +17,10 @@ import (
 // database/sql is by default. All calls fail together, and must not fill the server.
 const mostConnections = 16
 
+// inTransactionSQL has a row unless it begins its transaction. It has no arguments, so that drivers
+// send it as one message, which has one time.
+const inTransactionSQL = "select where transaction_timestamp() < statement_timestamp()"
+
 // A storePool is the pool of some driver, as far as storing a failed call needs it.
 type storePool interface {
 	state() *poolState
@@ -27,7 +31,10 @@ type storePool interface {
 // borrowed must be called once. It runs work, and gives its connection back. If the database is away
 // it closes the connection, because a session may stay read-only for ever. It does not roll back
 // first: a pooler ends the server's session only if its client leaves in a transaction.
-type borrowed func(ctx context.Context, autocommit bool, work func(query) error) error
+type borrowed func(ctx context.Context, autocommit bool, work storeWork) error
+
+// storeWork is told whether it runs in a transaction that has been begun for it.
+type storeWork func(db query, hasOwnTransaction bool) error
 
 type pgxPool struct{ *pgxpool.Pool }
 
@@ -43,14 +50,14 @@ func (p pgxPool) borrow(ctx context.Context) (borrowed, error) {
 	if err != nil {
 		return nil, err
 	}
-	return func(ctx context.Context, autocommit bool, work func(query) error) error {
+	return func(ctx context.Context, autocommit bool, work storeWork) error {
 		defer conn.Release()
 		var tx pgx.Tx
 		if autocommit {
-			err = work(viaPgx(conn))
+			err = work(viaPgx(conn), false)
 		} else if tx, err = conn.Begin(ctx); err == nil {
 			defer tx.Rollback(ctx)
-			if err = work(viaPgx(tx)); err == nil {
+			if err = work(viaPgx(tx), true); err == nil {
 				err = tx.Commit(ctx)
 			}
 		}
@@ -81,17 +88,20 @@ func (p sqlPool) borrow(ctx context.Context) (borrowed, error) {
 		free()
 		return nil, err
 	}
-	return func(ctx context.Context, autocommit bool, work func(query) error) error {
+	return func(ctx context.Context, autocommit bool, work storeWork) error {
 		defer free()
 		defer conn.Close()
 		var tx *sql.Tx
-		if autocommit {
-			err = work(viaSQL(conn))
-		} else if tx, err = conn.BeginTx(ctx, nil); err == nil {
+		if !autocommit {
+			tx, err = beginUnlessOpen(ctx, conn)
+		}
+		if tx != nil {
 			defer tx.Rollback()
-			if err = work(viaSQL(tx)); err == nil {
+			if err = work(viaSQL(tx), true); err == nil {
 				err = tx.Commit()
 			}
+		} else if err == nil {
+			err = work(viaSQL(conn), false)
 		}
 		// Once ctx has ended, database/sql itself may be closing the connection.
 		if isOutage(err) && ctx.Err() == nil {
@@ -99,6 +109,19 @@ func (p sqlPool) borrow(ctx context.Context) (borrowed, error) {
 		}
 		return typed(err)
 	}, nil
+}
+
+// beginUnlessOpen returns nil for a connection that is in a transaction already. Tests keep one open
+// on their pool, which a failed call must neither end nor limit. pgxpool lends no such connection.
+func beginUnlessOpen(ctx context.Context, conn *sql.Conn) (*sql.Tx, error) {
+	result, err := conn.ExecContext(ctx, inTransactionSQL)
+	if err != nil {
+		return nil, err
+	}
+	if rows, err := result.RowsAffected(); err == nil && rows > 0 {
+		return nil, nil
+	}
+	return conn.BeginTx(ctx, nil)
 }
 
 // discard closes a connection for good. Its transaction may be nil.

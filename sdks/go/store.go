@@ -131,8 +131,8 @@ func (s storing) commit(ctx context.Context, conn borrowed, autocommit bool, sta
 		defer cancel()
 		ctx, idle = limited, idleLimit
 	}
-	err := conn(ctx, autocommit, func(db query) error {
-		if !autocommit {
+	err := conn(ctx, autocommit, func(db query, hasOwnTransaction bool) error {
+		if hasOwnTransaction {
 			if err := db(ctx, nil, fmt.Sprintf(limitIdleSQL, idle)); err != nil {
 				return err
 			}

@@ -1,4 +1,4 @@
-"""Each SDK stores its failed calls behind PgBouncer."""
+"""Each SDK stores its failed calls behind PgBouncer, and on the pool of a test."""
 
 from pathlib import Path
 
@@ -48,3 +48,11 @@ def test_a_failed_call_rids_the_pooler_of_a_read_only_session(program, start_poo
 
 def test_a_failed_call_is_stored_where_the_pooler_refuses_transactions(program, start_pooler, db):
     stores_each_call_once(program, start_pooler("statement", 1), db)
+
+
+def test_go_leaves_a_transaction_that_is_open_on_its_pool_as_it_is(tmp_path_factory, database, db):
+    db.execute("select rdq.create_queue('payments')")
+    program = once(tmp_path_factory, go_program)
+    printed = run(*program, "pq in a transaction", env=variables_of(database))
+    assert printed.split()[-2:] == [str(CALLS), "0"]
+    assert db.execute("select from rdq.tasks").rowcount == 0

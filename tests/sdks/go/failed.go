@@ -1,10 +1,12 @@
 // Stores a failed call by a guard, a submit and a batch, each on a new pool of the given driver.
+// With "pq in a transaction" they share one, as in a test, which it then rolls back.
 package main
 
 import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"os"
 
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -27,8 +29,9 @@ type client interface {
 	SubmitMany(context.Context, []rdq.Submission) ([]rdq.Submitted, error)
 }
 
+var config = &rdq.Config{Queue: "payments"}
+
 func open(ctx context.Context) client {
-	config := &rdq.Config{Queue: "payments"}
 	switch os.Args[1] {
 	case "pgxpool":
 		return rdq.NewClient(must(pgxpool.New(ctx, unprepared)), config)
@@ -39,6 +42,22 @@ func open(ctx context.Context) client {
 }
 
 func main() {
+	if os.Args[1] != "pq in a transaction" {
+		fail(open)
+		return
+	}
+	db := must(sql.Open("postgres", "sslmode=disable"))
+	db.SetMaxOpenConns(1)
+	must(db.Exec("begin"))
+	fail(func(context.Context) client { return rdq.NewSQLClient(db, config) })
+	var tasks, idleLimit string
+	row := db.QueryRow("select count(*), current_setting('idle_in_transaction_session_timeout') from rdq.tasks")
+	must(0, row.Scan(&tasks, &idleLimit))
+	fmt.Println(tasks, idleLimit)
+	must(db.Exec("rollback"))
+}
+
+func fail(open func(context.Context) client) {
 	ctx, down := context.Background(), errors.New("down")
 	failed := &rdq.SubmitOpts{Err: down}
 	must(open(ctx).Guard(ctx, order{}, nil, func(context.Context) error { return down }))
