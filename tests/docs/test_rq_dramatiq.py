@@ -196,3 +196,19 @@ def test_rq_keeps_the_job_with_its_own_error_if_rdq_refuses_it(database, tmp_pat
             finally:
                 worker.kill()
             assert "unknown currency" in queue.fetch_job(failed).latest_result().exc_string
+
+
+def test_dramatiq_names_the_job_that_rdq_refuses(database, tmp_path):
+    shell = Shell(database, tmp_path)  # without the queue
+    (tmp_path / "dead_jobs.py").write_text(blocks(PAGE, "python", "Dramatiq")[0])
+    command = [Path(sys.executable).with_name("dramatiq"), "dead_jobs", "--processes", "1"]
+    log, variables = tmp_path / "worker.log", environment(RDQ_DSN=database)
+    with Redis() as redis, log.open("w") as file:
+        (tmp_path / "jobs.py").write_text(f"URL = {redis.url!r}{CHARGE}{JOBS['Dramatiq']}")
+        sent = shell.type("""python -c 'import jobs; print(jobs.charge.send(1, "").message_id)'""")
+        with subprocess.Popen(command, cwd=tmp_path, env=variables, stderr=file) as worker:
+            try:
+                wait_until(lambda: "is only in Redis" in log.read_text())
+            finally:
+                worker.terminate()
+    assert f"job {sent.strip()} is only in Redis" in log.read_text()
