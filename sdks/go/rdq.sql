@@ -28,7 +28,7 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.31', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.32', 'dev', '-1.') || '.0', '.')::integer[]
   then
     set local rdq.upgrade_tables = '{}';
     set local rdq.upgrade_functions = on;
@@ -2369,7 +2369,7 @@ $$;
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.31';
+return '0.2.32';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
@@ -3861,6 +3861,11 @@ declare
     '|(Error code:|status code:?|HTTP|HTTP Error) 40[123]([^0-9]|$)'
     '|(^|[^0-9])40[123][:,]? (Client Error|Unauthorized|Payment Required|Forbidden|message=)'
     '|An error occurred [(](40[123]|AccessDenied|InvalidAccessKeyId)[)]|Unable to locate credentials';
+  -- A client certificate is a credential too. These are the runner's messages, and the TLS alerts of a server as
+  -- OpenSSL, Java and Go word them.
+  refused_certificate constant text := 'the client certificate .* expired at|refused the client certificate'
+    '|(alert:?|refused the handshake:|remote error: tls:)[ _](unknown[ _]ca'
+    '|certificate[ _](expired|required|revoked|unknown)|(bad|expired|revoked|unknown|unsupported)[ _]certificate)';
 begin
   -- GitHub and others answer a rate limit with a 403 that says how long to wait.
   if attempt.asked_until is not null and attempt.error_class = 'TRANSIENT'
@@ -3872,6 +3877,7 @@ begin
     rdq._is_denial_code(attempt.error_type)
     or rdq._is_denial_code(coalesce(attempt.detail ->> 'rdq_denial', attempt.detail ->> 'status'))
     or attempt.message collate "C" ~ known_words
+    or attempt.message collate "C" ~* refused_certificate
   )) is true;
 end
 $$;
@@ -43426,7 +43432,7 @@ a row for each of these that applies in any of its lanes, or in `lane`, in this 
 
 | `code` | `needs_person` | meaning |
 | --- | --- | --- |
-| `denied` | true | the latest error is a 401, 402 or 403, a refused login, or an exhausted quota |
+| `denied` | true | the latest error is a 401, 402 or 403, a refused login or client certificate, or an exhausted quota |
 | `certificate` | true | the certificate of the service cannot be verified |
 | `deploy` | true | every task has failed since a deploy, and the version before it worked |
 | `same_tasks` | true | it looks like an outage, but the same tasks keep failing while others succeed |

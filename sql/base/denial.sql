@@ -16,6 +16,11 @@ declare
     '|(Error code:|status code:?|HTTP|HTTP Error) 40[123]([^0-9]|$)'
     '|(^|[^0-9])40[123][:,]? (Client Error|Unauthorized|Payment Required|Forbidden|message=)'
     '|An error occurred [(](40[123]|AccessDenied|InvalidAccessKeyId)[)]|Unable to locate credentials';
+  -- A client certificate is a credential too. These are the runner's messages, and the TLS alerts of a server as
+  -- OpenSSL, Java and Go word them.
+  refused_certificate constant text := 'the client certificate .* expired at|refused the client certificate'
+    '|(alert:?|refused the handshake:|remote error: tls:)[ _](unknown[ _]ca'
+    '|certificate[ _](expired|required|revoked|unknown)|(bad|expired|revoked|unknown|unsupported)[ _]certificate)';
 begin
   -- GitHub and others answer a rate limit with a 403 that says how long to wait.
   if attempt.asked_until is not null and attempt.error_class = 'TRANSIENT'
@@ -27,6 +32,7 @@ begin
     rdq._is_denial_code(attempt.error_type)
     or rdq._is_denial_code(coalesce(attempt.detail ->> 'rdq_denial', attempt.detail ->> 'status'))
     or attempt.message collate "C" ~ known_words
+    or attempt.message collate "C" ~* refused_certificate
   )) is true;
 end
 $$;

@@ -124,7 +124,7 @@ a row for each of these that applies in any of its lanes, or in `lane`, in this 
 
 | `code` | `needs_person` | meaning |
 | --- | --- | --- |
-| `denied` | true | the latest error is a 401, 402 or 403, a refused login, or an exhausted quota |
+| `denied` | true | the latest error is a 401, 402 or 403, a refused login or client certificate, or an exhausted quota |
 | `certificate` | true | the certificate of the service cannot be verified |
 | `deploy` | true | every task has failed since a deploy, and the version before it worked |
 | `same_tasks` | true | it looks like an outage, but the same tasks keep failing while others succeed |

@@ -1,6 +1,6 @@
 begin;
 \ir ../../helpers/recovery.psql
-select plan(31);
+select plan(38);
 
 create temporary table example (lane text, is_denial boolean, failure jsonb);
 insert into example values
@@ -24,6 +24,13 @@ insert into example values
   ('kg', true, '{"message": "Error code: 429 - You exceeded your current quota, please check your plan and billing"}'),
   ('kh', false, '{"type": "openai.RateLimitError", "message": "Error code: 429 - Rate limit reached for requests"}'),
   ('ki', false, '{"message": "429 You exceeded your current quota. See /gemini-api/docs/rate-limits."}'),
+  ('kj', true, '{"message": "[SSL: TLSV1_ALERT_UNKNOWN_CA] tlsv1 alert unknown ca (_ssl.c:2580)"}'),
+  ('kk', true, '{"message": "remote error: tls: certificate required"}'),
+  ('kl', true, '{"message": "remote error: tls: expired certificate"}'),
+  ('km', true, '{"message": "Received fatal alert: bad_certificate"}'),
+  ('kn', false, '{"message": "Received fatal alert: internal_error"}'),
+  ('ko', false, '{"message": "certificate verify failed: certificate has expired"}'),
+  ('kp', false, '{"message": "unknown certificate of origin for order 7"}'),
   ('l', false, '{"type": "http.404", "class": "PERMANENT"}'),
   ('m', false, '{"type": "ApiError", "hints": [{"status": 429}]}'),
   ('n', false, '{"type": "KeyError", "message": "order 401 has no address"}'),

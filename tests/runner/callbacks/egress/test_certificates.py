@@ -91,3 +91,19 @@ def test_a_failure_of_tls_after_the_request_was_read_stays_ambiguous(
     endpoints(closing=closing.url, garbling=garbling.url)
     start(client_certificates=issue())
     assert kind(call("closing")) == kind(call("garbling")) == ("http.lost", "AMBIGUOUS")
+
+
+def test_a_certificate_that_has_expired_or_is_refused_counts_as_a_wrong_credential(
+    db, start, endpoints, call, issue, nginx, receive, monkeypatch
+):
+    monkeypatch.setattr(certificates, "REREAD_SECONDS", 0)
+    older = server_context()
+    older.maximum_version = ssl.TLSVersion.TLSv1_2
+    tls12, tls13 = (receive(answer(200), tls=context) for context in (older, server_context()))
+    endpoints(hook=nginx, tls12=tls12.url, tls13=tls13.url)
+    start(client_certificates=issue(not_after=PAST))
+    assert "expired at" in call().message
+    issue(by=trustme.CA())
+    assert all("expired" not in call(handler).message for handler in ("hook", "tls12", "tls13"))
+    kinds = db.execute("select rdq.cause_kind(task_id) from rdq.tasks").fetchall()
+    assert kinds == [("REFUSAL",)] * 4
