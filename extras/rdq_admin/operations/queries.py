@@ -15,7 +15,14 @@ _ATTEMPT: Final = (
     "lateral (select max(claimed_at) as claimed_at, max(attempt_age) as attempt_age"
     " from rdq.running_tasks where task_id = t.task_id and t.status = 'IN_FLIGHT') r"
 )
+_RECENT_COUNTS: Final = (
+    "join rdq.queue_overview() using (queue) join rdq.queue_health() using (queue)"
+)
 
+QUEUE_COUNTS: Final = Statement(
+    f"select * from rdq.queues {_RECENT_COUNTS} order by queue", name="queue_overview"
+)
+"""The recent counts of all queues, with only the settings of ``rdq.queues``."""
 QUEUES: Final = Statement(f"select * from {_EXACT_COUNTS} order by queue")
 PAUSED_QUEUES: Final = Statement("select queue from rdq.queues where paused_at is not null")
 RUNNERS: Final = Statement("select * from rdq.runners order by alive desc, runner", name="runners")
@@ -41,14 +48,19 @@ def queue(queue: str) -> Statement:
 def queue_overview(queue: str | None = None) -> Statement:
     """Return the settings and the recent counts of one queue, or of all."""
     which = "order by queue" if queue is None else "where queue = %(queue)s"
-    counts = "join rdq.queue_overview() using (queue) join rdq.queue_health() using (queue)"
-    text = f"select * from {SETTINGS} {counts} {which}"
+    text = f"select * from {SETTINGS} {_RECENT_COUNTS} {which}"
     return Statement(text, {"queue": queue}, "queue_overview")
 
 
 def queue_settings(queue: str) -> Statement:
     """Return the settings of a queue, or no row. It counts nothing."""
     text = f"select * from {SETTINGS} where queue = %(queue)s"
+    return Statement(text, {"queue": queue}, "queue_settings")
+
+
+def queue_row(queue: str) -> Statement:
+    """Return a queue's row of ``rdq.queues``, which lacks some settings."""
+    text = "select * from rdq.queues where queue = %(queue)s"
     return Statement(text, {"queue": queue}, "queue_settings")
 
 
@@ -114,6 +126,12 @@ def cancelled_in_lane(queue: str, lane: str) -> Statement:
         " where queue = %(queue)s and lane = %(lane)s and dead_reason = 'CANCELLED'",
         {"queue": queue, "lane": lane},
     )
+
+
+def task_row(task_id: UUID) -> Statement:
+    """Return a task's row of ``rdq.tasks``, with its limit of attempts."""
+    text = "select * from rdq.tasks t, rdq.attempt_limit(t.task_id) where task_id = %(id)s"
+    return Statement(text, {"id": task_id}, "task")
 
 
 def task(task_id: UUID) -> Statement:
@@ -182,7 +200,7 @@ def snoozing(tasks: Sequence[Mapping[str, Any]], now: datetime) -> Statement | N
         task["task_id"]
         for task in tasks
         if (task["next_attempt_at"] or now) > now
-        or task["dead_reason"] in ("EXHAUSTED", "DEADLINE")
+        or (task["dead_reason"] and task["last_error_type"] == "SNOOZED")
     ]
     # Through rdq.tasks, so that a task that has just been deleted is no error.
     text = (

@@ -44,12 +44,13 @@ async def show(page: Page) -> View:
     task_id = task["task_id"]
     [brief], [queue], attempts, audit, sources, [origin] = await page.read(
         call("envelope", task_id=task_id, brief=True),
-        queries.queue_settings(task["queue"]),
+        queries.queue_row(task["queue"]),
         query("history", task_id=task_id, max_rows=ATTEMPTS, before=page.parse("before", int)),
         queries.audit_without_payloads({"task_id": task_id}, AUDIT_ROWS, None),
         queries.sources(task["queue"]),
         call("origin_of", task_id=task_id),
     )
+    why = [_for_template(reason) for reason in await reasons(page.rows, task_id)]
     return View(
         "task.html",
         task["handler"],
@@ -62,7 +63,8 @@ async def show(page: Page) -> View:
         origin=origins.described(origin["origin_of"]),
         attempts=await _folded(page, task_id, attempts),
         audit=audit,
-        reasons=[_for_template(reason) for reason in await reasons(page.rows, task_id)],
+        reasons=why,
+        is_recovering=any("recover_until" in reason["detail"] for reason in why),
         payload=await _payload(page, task_id) if page.may("inspector", task["queue"]) else None,
         checkpoint=await checkpoint(page, task),
     )
@@ -122,7 +124,7 @@ async def purge(page: Page) -> Response:
 async def find(page: Page) -> Row:
     """Return the row of ``rdq.tasks`` that the path names, or raise a 404."""
     task_id = page.id("task_id")
-    for task in await page.rows(queries.task(task_id)):
+    for task in await page.rows(queries.task_row(task_id)):
         return task
     hint = "Perhaps it was purged or erased, or it is in a queue that you may not see."
     hint = await _last_change(page, {"task_id": task_id, "action": "purge"}) or hint
