@@ -23,7 +23,7 @@ TO_TRY = """\
    first ten fail and the redrive halts.
 3. Open one of its dead letters, change the postcode to 97205, and redrive it.
 4. Look at the lanes of webhooks: one is paused, and one has an open breaker.
-   rdq is recovering the TimeoutError there, so its dead letters need nobody.
+   rdq is recovering the TimeoutError there, so its dead letters need no redrive.
 5. Find what you did under Runs, and in the audit. Then sign in as victor, who
    sees no payloads and can change nothing."""
 
