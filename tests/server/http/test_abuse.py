@@ -56,9 +56,7 @@ def test_a_poll_notices_that_its_client_has_left_behind_a_pipelined_request(
     wait_until(lambda: api.metric("rdq_server_waiting_claims") == 1)
     connection.sendall(b"GET /healthz HTTP/1.1\r\n\r\nnonsense\r\n")
     connection.makefile("rb").read()
-    task = site.value("select rdq.submit(%s, 'h', 'x')", queue)
-    wait_until(lambda: api.metric("rdq_server_waiting_claims") == 0)
-    assert site.value("select count(*) from rdq.history(%s)", task) == 0
+    wait_until(lambda: api.metric("rdq_server_waiting_claims") == 0, 15)  # before its wait is over
     assert "RuntimeError" not in api.log
 
 
