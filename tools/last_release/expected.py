@@ -75,6 +75,8 @@ ADAPTED: Final[dict[str, str]] = {
     "is not a valid jobs.item": 'is not a valid jobs.item: column "count" is not a valid integer',
     # Corrected, as quoted below: the model has the old withdrawal, so it plays all other calls.
     "@rule(order=ORDERS, replaces=st.booleans())": "",
+    # Corrected: cause_ongoing "comes again when more have arrived", five times a day at most.
+    '"told": "cause_ongoing?"}': '"told": "cause_ongoing? " * 5}',
 }
 """Further replacements in the tests. Each names one of the five reasons."""
 
