@@ -75,8 +75,12 @@ ADAPTED: Final[dict[str, str]] = {
     "is not a valid jobs.item": 'is not a valid jobs.item: column "count" is not a valid integer',
     # Corrected, as quoted below: the model has the old withdrawal, so it plays all other calls.
     "@rule(order=ORDERS, replaces=st.booleans())": "",
-    # Corrected: cause_ongoing "comes again when more have arrived", five times a day at most.
-    '"told": "cause_ongoing?"}': '"told": "cause_ongoing? " * 5}',
+    # Corrected: cause_ongoing "comes again when more have arrived", so once for each lull.
+    "assert not kinds - Counter([*ALARMS,": (
+        "times = sorted(o.delivered_at for o in shop.orders if o.delivered_at and o.calls > 1);"
+        " lulls = sum(later - earlier >= 14 * MINUTE for earlier, later in zip(times, times[1:]));"
+        ' assert not kinds - Counter([*["cause_ongoing"] * lulls, *ALARMS,'
+    ),
 }
 """Further replacements in the tests. Each names one of the five reasons."""
 
