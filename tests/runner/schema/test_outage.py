@@ -61,6 +61,13 @@ def test_recovery_goes_on_and_each_event_comes_once(installed_by, release_of, st
         for _ in range({"RESTING": 0, "PROBING": 1, "SENDING": 2}[state]):
             live(db, {}, 11)
         assert db.execute("select distinct state from rdq.recoveries()").fetchall() == [(state,)]
+        # 0.4.0 itself sometimes repeats cause_failing, in the tick after a probe has succeeded.
+        starts = db.execute(EVENTS).fetchall()
+        assert {*starts} == {
+            ("cause_failing", "retrying", None),
+            ("new_cause", "dead", None),
+            ("new_cause", "refused", None),
+        }
 
         with_runner(dsn)
         db.execute("select rdq.tick()")
@@ -73,14 +80,12 @@ def test_recovery_goes_on_and_each_event_comes_once(installed_by, release_of, st
         left = "select count(*) from rdq.tasks where queue = 'q' and status <> 'SUCCEEDED'"
         assert db.execute(left).fetchone() == (0,)
         late = state != "SENDING"
-        assert db.execute(EVENTS).fetchall() == [
-            ("cause_failing", "retrying", None),
+        ends = [
             ("cause_over", "dead", 32 + late),
             ("cause_over", "refused", 30 + late),
             ("cause_over", "retrying", 30 + late),
-            ("new_cause", "dead", None),
-            ("new_cause", "refused", None),
         ]
+        assert db.execute(EVENTS).fetchall() == sorted(starts + ends)
         assert db.execute("select from rdq.recoveries()").fetchall() == []
         assert_conserved(db)
 
