@@ -3,6 +3,8 @@
 Its `Task` carries both, so they are freed even if no report comes.
 """
 
+import gc
+from contextlib import suppress
 from contextvars import Context, copy_context
 
 from rdq_runner.tasks.task import Task, state_of
@@ -17,6 +19,37 @@ def context_of(task: Task) -> Context:
     """Return a copy of the kept context, or an empty one if no handler has run in this process."""
     kept = state_of(task).context
     return Context() if kept is None else kept.copy()
+
+
+def without_transactions(context: Context) -> Context:
+    """Return a copy without the variables that are, or directly hold, a connection or a session.
+
+    That of a failed attempt may have half of its writes, and a hook's commit would keep them.
+    """
+    rest = Context()
+    for variable, value in context.items():
+        if not any(map(_can_end_transaction, {*map(type, _within_reach(value))})):
+            rest.run(variable.set, value)
+    return rest
+
+
+def _can_end_transaction(kind: type) -> bool:
+    return any(callable(getattr(kind, name, None)) for name in ("commit", "rollback"))
+
+
+def _within_reach(value: object) -> list[object]:
+    """Return a value, its items and attributes, and what the proxies among those stand for."""
+    parts = _parts(value)
+    proxies = [part for part in parts if hasattr(type(part), "__getattr__")]
+    return [value, *parts, *(inner for proxy in proxies for inner in _parts(proxy))]
+
+
+def _parts(value: object) -> list[object]:
+    """Return items and attributes without running the value's code, which may query or raise."""
+    parts = gc.get_referents(value)
+    with suppress(AttributeError):
+        parts.extend(object.__getattribute__(value, "__dict__").values())
+    return parts
 
 
 def notes_of(task: Task) -> dict[str, str | None]:

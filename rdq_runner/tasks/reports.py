@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from rdq_runner.database.rows import ReportResult
-from rdq_runner.tasks.attempt_context import context_of, notes_of
+from rdq_runner.tasks.attempt_context import context_of, notes_of, without_transactions
 from rdq_runner.tasks.calls import Fence
 from rdq_runner.tasks.hooks import name_of
 from rdq_runner.tasks.leases import Lease
@@ -61,7 +61,10 @@ def call_hooks(hooks: Sequence[AfterHook], lease: Lease, result: ReportResult | 
     for hook in hooks:
         try:
             with Fence():
-                context_of(lease.task).run(hook, lease.task, report)
+                context = context_of(lease.task)
+                if report.error_type is not None:
+                    context = without_transactions(context)
+                context.run(hook, lease.task, report)
         except BaseException as error:
             fields = {**lease.labels, "hook": name_of(hook), "error_type": type(error).__name__}
             log(logging.ERROR, "hook failed after the report", **fields)

@@ -3,15 +3,19 @@
 import pickle
 import sys
 from contextlib import contextmanager
-from contextvars import ContextVar
-from dataclasses import asdict, replace
+from contextvars import ContextVar, copy_context
+from dataclasses import asdict, dataclass, replace
 from threading import Event
+from types import SimpleNamespace
 
+import psycopg
 import pytest
 import sentry_sdk
+from django.utils.functional import SimpleLazyObject
 from sentry_sdk.transport import Transport
+from sqlalchemy.orm import Session
 
-from rdq_runner import Handlers, Runner, Task, Transient
+from rdq_runner import Handlers, Runner, Snooze, Task, Transient
 from rdq_runner.worker import after_hooks
 from tests.support.documents import blocks
 from tests.support.waiting import wait_until
@@ -95,6 +99,83 @@ def test_each_hook_gets_a_copy_of_the_context_of_its_own_attempt(rdq, is_async):
         rdq.submit("q", "h", payload)
         rdq.run_one(handlers)
     assert seen == ["good", "bad", None]
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_hook_that_commits_does_not_keep_half_of_a_failed_transfer(rdq, db, is_async):
+    handlers, current, opened = Handlers(), ContextVar("connection", default=None), []
+
+    def connection():
+        if not current.get():
+            opened.append(psycopg.connect(rdq.dsn))
+            current.set(opened[-1])
+        return current.get()
+
+    def transfer(task):
+        connection().execute("insert into entries values ('alice')")
+        if task.attempt_no == 1:
+            raise Transient("down")
+        connection().execute("insert into entries values ('bob')")
+
+    async def transfer_async(task):
+        transfer(task)
+
+    @handlers.after
+    def record(task, report):
+        connection().execute("insert into entries values (%s)", [report.status])
+        connection().commit()
+
+    handlers.handler("h")(transfer_async if is_async else transfer)
+    db.execute("create table entries (name text)")
+    rdq.submit("q", "h", "")
+    rdq.run_one(handlers)
+    rdq.advance(3600)
+    rdq.run_one(handlers)
+    for each in opened:
+        each.close()
+    names = [name for (name,) in db.execute("select name from entries")]
+    assert sorted(names) == ["PENDING", "SUCCEEDED", "alice", "bob"]
+
+
+@dataclass(slots=True)
+class Slotted:
+    held: object
+
+
+@dataclass
+class Plain:
+    held: object
+
+
+class Wrapper(Plain):
+    def __getattr__(self, name):
+        return getattr(self.held, name)
+
+
+@pytest.mark.parametrize("end", [None, Transient("down"), Snooze(7200)], ids=repr)
+def test_only_after_a_success_does_a_hook_get_connections_and_sessions(rdq, db, end):
+    scope, evaluated = sentry_sdk.Scope(), []
+    scope.set_extra("connection", db)
+    risky = [db, db.cursor(), Session(), {"db": db}, [db], (1, db), Slotted(db), Plain(db)]
+    risky += [SimpleNamespace(db=db), Wrapper(db), {"db": Wrapper(db)}]
+    harmless = ["request 7", None, scope, {"commit": 1}, SimpleNamespace(commit="75b5c95c"), Plain]
+    harmless += [SimpleLazyObject(lambda: evaluated.append(1))]
+    variables = {ContextVar("any"): value for value in risky + harmless}
+    handlers, seen = Handlers(), []
+    handlers.after(lambda *_: seen.extend(id(v.get()) for v in variables if v in copy_context()))
+
+    @handlers.handler("h")
+    def leave(task):
+        for variable, value in variables.items():
+            variable.set(value)
+        if end:
+            raise end
+
+    rdq.create_queue("q", give_up_after="1 hour")
+    rdq.submit("q", "h", "")
+    rdq.run_one(handlers)
+    assert seen == [*map(id, harmless if end else risky + harmless)]
+    assert not evaluated
 
 
 def test_a_hook_does_not_get_what_a_hook_around_has_reset(rdq):
