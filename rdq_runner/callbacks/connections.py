@@ -31,8 +31,6 @@ from rdq_runner.callbacks.verdicts import Exchange, NotSent
 
 _HEAD_BYTES: Final = 65_536
 _STALL_SECONDS: Final = 1.0
-# Some servers send this status when they close an idle connection (RFC 9110, section 15.5.9).
-IDLE_TIMEOUT: Final = 408
 # RFC 9112, sections 4 and 5.
 _STATUS: Final = re.compile(rb"HTTP/1\.[01] ([0-9]{3})(?: (.*))?")
 _FIELD: Final = re.compile(rb"([!#$%&'*+.^_`|~0-9A-Za-z-]+):[ \t]*(.*)")
@@ -68,12 +66,6 @@ class Post:
     def unsent(self) -> int:
         """How many bytes of the body aiohttp has yet to write."""
         return 0 if self.body.closed else self.size - self.body.tell()
-
-    @property
-    def is_accepted(self) -> bool:
-        """Whether the receiver has sent anything on the connection. Its kernel alone connects."""
-        has_handshake = self.connection is not None and self.connection.tls is not None
-        return self.exchange.reused or has_handshake or self.head_bytes > 0
 
     def read_head(self, data: bytes) -> None:
         """Read the status and headers as soon as they arrive, and skip interim responses.
@@ -200,8 +192,7 @@ class Connection(ResponseHandler):
         elif data and self.is_connected():
             # Nobody has asked for these bytes, so no parser may see them.
             self._idle.drop(self)
-            if not ((found := _STATUS.match(data)) and int(found[1]) == IDLE_TIMEOUT):
-                self._idle.pause(self.origin, pool.LONG_PAUSE_SECONDS)
+            self._idle.pause(self.origin, pool.LONG_PAUSE_SECONDS)
 
     def _pass_on(self, post: Post, data: bytes, unsent_before: int = 0) -> None:
         """Hold back an early success for as long as the receiver goes on reading the request.

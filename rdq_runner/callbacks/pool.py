@@ -1,4 +1,4 @@
-"""Keeps the idle connections of HTTP callbacks, and knows which receivers get new ones instead.
+"""Keeps the idle connections of HTTPS callbacks, and knows which receivers get new ones instead.
 
 aiohttp's own pool has no limit on idle connections and no greatest age, and cannot give one request
 a new connection while it keeps the old ones for others.
@@ -8,8 +8,6 @@ import asyncio
 import sys
 import time
 from collections import OrderedDict
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import Final, Generic, Protocol, TypeVar
 
 from rdq_runner.callbacks.certificate_files import Certificate
@@ -22,15 +20,12 @@ GREATEST_AGE_SECONDS = 10.0
 # A server with a worker for each connection accepts no further one until an old one is closed. So
 # the age is also at most this part of the timeout, of which a waiting request then has enough left.
 _SHARE_OF_TIMEOUT: Final = 1 / 3
-# For the same reason, a connection stays idle only so long while a new one waits to be accepted.
-GIVE_WAY_SECONDS = 0.05
-# A busy connection gives way too, once the new one has waited for so long.
-STARVED_SECONDS = 0.5
 # How long a receiver gets new connections after a request has failed on a reused one.
 PAUSE_SECONDS = 30.0
 # The same after it has sent more than its response. On a reused connection, a second response could
 # pass for that of the next task. Also after a response that has neither a length nor an end.
 LONG_PAUSE_SECONDS = 3600.0
+_SWEEP_SECONDS: Final = 0.1
 # asyncio has a buffer of 256 KiB for each TLS connection.
 MOST_IDLE = 100
 MOST_RECEIVERS = 1000
@@ -57,16 +52,6 @@ class Pooled(Protocol):
         """Close it without waiting for the receiver."""
 
 
-class Request(Protocol):
-    """What the pool needs of a running request."""
-
-    origin: Origin
-
-    @property
-    def is_accepted(self) -> bool:
-        """Whether the receiver has shown that it serves the request's connection."""
-
-
 C = TypeVar("C", bound=Pooled)
 
 
@@ -80,13 +65,10 @@ class Pool(Generic[C]):
         self._most_idle = min(max(MOST_IDLE, concurrency), _file_limit() // _SHARE_OF_FILES)
         self._idle_until: OrderedDict[C, float] = OrderedDict()
         """The one that has been idle for longest comes first."""
-        self._by_origin: dict[Origin, dict[C, float]] = {}
-        """Since when each has been idle."""
-        self._running_since: dict[Request, float] = {}
+        self._by_origin: dict[Origin, dict[C, None]] = {}
+        """Each receiver's, in the same order."""
         self._paused_until: OrderedDict[Origin, float] = OrderedDict()
         """Has all recent receivers, the latest one last. The time is 0 if it is admitted."""
-        self._starved: set[Origin] = set()
-        """Each loses one busy connection. To close them all could keep handshakes slow for good."""
         self._timer: asyncio.TimerHandle | None = None
 
     def __len__(self) -> int:
@@ -123,15 +105,6 @@ class Pool(Generic[C]):
                 return connection
         return None
 
-    @contextmanager
-    def giving_way_to(self, request: Request) -> Iterator[None]:
-        """Close idle connections early if they may keep the receiver from accepting a request."""
-        self._running_since[request] = time.monotonic()
-        try:
-            yield
-        finally:
-            del self._running_since[request]
-
     def put(self, connection: C, timeout: float) -> None:
         """Keep a connection whose exchange is complete, or close it.
 
@@ -139,13 +112,11 @@ class Pool(Generic[C]):
         """
         too_old_at = connection.opened_at + min(GREATEST_AGE_SECONDS, timeout * _SHARE_OF_TIMEOUT)
         now = time.monotonic()
-        is_paused = self.is_paused(connection.origin)
-        if is_paused or now >= too_old_at or connection.origin in self._starved:
-            self._starved.discard(connection.origin)
+        if self.is_paused(connection.origin) or now >= too_old_at:
             connection.hang_up()
             return
         self._idle_until[connection] = min(now + IDLE_SECONDS, too_old_at)
-        self._by_origin.setdefault(connection.origin, {})[connection] = now
+        self._by_origin.setdefault(connection.origin, {})[connection] = None
         if len(self) > self._most_idle:
             self.drop(next(iter(self._idle_until)))
         if self._timer is None:
@@ -181,27 +152,14 @@ class Pool(Generic[C]):
         if len(self._paused_until) > MOST_RECEIVERS:
             self._paused_until.popitem(last=False)
 
-    def _unaccepted(self, since: float) -> set[Origin]:
-        """Return the receivers at which a request has waited to be accepted since then."""
-        return {
-            request.origin
-            for request, began_at in self._running_since.items()
-            if began_at <= since and not request.is_accepted
-        }
-
     def _expire(self) -> None:
         self._timer = None
         now = time.monotonic()
-        long_ago = now - GIVE_WAY_SECONDS
-        awaited = self._unaccepted(since=long_ago)
-        self._starved = self._unaccepted(since=now - STARVED_SECONDS)
         for connection, until in list(self._idle_until.items()):
-            idle_since = self._by_origin[connection.origin][connection]
-            if until <= now or (connection.origin in awaited and idle_since <= long_ago):
+            if until <= now:
                 self.drop(connection)
         if self._idle_until:
-            seconds = min(GIVE_WAY_SECONDS, IDLE_SECONDS)
-            self._timer = asyncio.get_running_loop().call_later(seconds, self._expire)
+            self._timer = asyncio.get_running_loop().call_later(_SWEEP_SECONDS, self._expire)
 
 
 def _file_limit() -> int:

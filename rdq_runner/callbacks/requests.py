@@ -1,5 +1,8 @@
 """Sends a POST request, and classifies what went wrong.
 
+Only HTTPS connections are reused. Plain HTTP has no handshake to save, and many of its servers are
+slow or wrong on a second request.
+
 A receiver may close an idle connection just while the next request is written, and nobody can tell
 then whether it has seen the request. So a request gets an idle connection only if its caller may
 send it again, which `StaleConnection` asks for. Nothing here repeats a request that was sent, and
@@ -22,20 +25,13 @@ import aiohttp
 from yarl import URL
 
 from rdq_runner.callbacks import hosts, pool
-from rdq_runner.callbacks.connections import (
-    IDLE_TIMEOUT,
-    POST,
-    Connection,
-    Connector,
-    DestinationRefused,
-    Socket,
-)
+from rdq_runner.callbacks.connections import POST, Connection, Connector, DestinationRefused, Socket
 from rdq_runner.callbacks.connections import Post as _Post
 from rdq_runner.callbacks.destinations import Destinations
 from rdq_runner.callbacks.egress import Egress
 from rdq_runner.callbacks.handshakes import TlsConnection
 from rdq_runner.callbacks.name_lookup import TooManyNames
-from rdq_runner.callbacks.verdicts import MISREAD, Exchange, NotSent, Trouble
+from rdq_runner.callbacks.verdicts import Exchange, NotSent, Trouble
 from rdq_runner.tasks import shortages
 from rdq_runner.text.responses import BODY_BYTES
 
@@ -49,7 +45,7 @@ _NO_TIMEOUT: Final = aiohttp.ClientTimeout(total=None)
 
 
 class StaleConnection(Exception):
-    """A reused connection has failed in a way that a new one might not.
+    """A reused connection has ended before any byte of an answer.
 
     The request may have arrived. The exchange is ready for a second one.
     """
@@ -122,6 +118,7 @@ class Client:
         certificate = self._egress.certificates.for_host(host, port) if is_secure else None
         exchange.has_certificate = certificate is not None
         origin = (target.scheme, host, port, certificate)
+        may_reuse &= is_secure
         keeps = may_reuse and self._idle.admits(origin)
         is_trial = may_reuse and not keeps and not self._idle.is_paused(origin)
         reused = self._idle.take(origin) if keeps else None
@@ -149,11 +146,11 @@ class Client:
             if isinstance(tls, TlsConnection) and tls.refusal:
                 exchange.sent = False
                 raise NotSent("tls", f"no secure connection: {tls.refusal}") from error
-            if not _is_stale(post):
+            if not (exchange.reused and exchange.sent and post.head_bytes == 0):
                 raise
         finally:
             self._end(post, keeps=keeps and is_complete)
-        if _is_stale(post):
+        if not is_complete:
             exchange.start_over()
             raise StaleConnection
 
@@ -184,7 +181,7 @@ class Client:
         if connection.has_surplus or (post.head_ended and post.exchange.status is None):
             self._idle.pause(post.origin, pool.LONG_PAUSE_SECONDS)
         # After a timeout too: the network may have dropped all of the receiver's connections.
-        elif _is_stale(post) or (post.exchange.reused and post.exchange.status is None):
+        elif post.exchange.reused and post.exchange.status is None:
             self._idle.pause(post.origin, pool.PAUSE_SECONDS)
         # A receiver that forgets to return after an error goes on to send its usual 200.
         is_success = post.exchange.status in range(HTTPStatus.OK, HTTPStatus.MULTIPLE_CHOICES)
@@ -204,11 +201,9 @@ class Client:
         body = aiohttp.BytesIOPayload(post.body, filename=None, disposition=None)
         *_, certificate = post.origin
         tls = certificate.context if certificate else self._tls
-        with self._idle.giving_way_to(post):
-            response = await self._session.post(
-                target, allow_redirects=False, data=body, headers=fields, ssl=tls
-            )
-        async with response:
+        async with self._session.post(
+            target, allow_redirects=False, data=body, headers=fields, ssl=tls
+        ) as response:
             exchange.status = response.status
             exchange.reason = response.reason or ""
             for name, value in response.headers.items():
@@ -253,11 +248,8 @@ def _may_never_end(response: aiohttp.ClientResponse, exchange: Exchange) -> bool
     has_length = "content-length" in exchange.fields or "transfer-encoding" in exchange.fields
     if has_length or response.content.is_eof():
         return False
-    return response.version == aiohttp.HttpVersion11 and not _announces_close(exchange)
-
-
-def _announces_close(exchange: Exchange) -> bool:
-    return "close" in ",".join(exchange.fields.get("connection", ())).lower()
+    announces_close = "close" in ",".join(exchange.fields.get("connection", ())).lower()
+    return response.version == aiohttp.HttpVersion11 and not announces_close
 
 
 async def _read_beginning(body: aiohttp.StreamReader, exchange: Exchange) -> None:
@@ -273,20 +265,6 @@ async def _drain(body: aiohttp.StreamReader) -> None:
         async with asyncio.timeout(_DRAIN_SECONDS):
             while await body.readany() and body.total_bytes <= _DRAIN_BYTES:
                 pass
-
-
-def _is_stale(post: _Post) -> bool:
-    """Whether a request that has ended may have failed only because its connection was reused."""
-    exchange = post.exchange
-    if not (exchange.reused and exchange.sent):
-        return False
-    if exchange.status is None:
-        # Nothing came, or what came begins no response, and may be the rest of the last one.
-        has_begun = post.interim or post.line.startswith(b"HTTP/")
-        return post.head_ended or not has_begun
-    if exchange.status in MISREAD:
-        return exchange.status == HTTPStatus.METHOD_NOT_ALLOWED or _announces_close(exchange)
-    return exchange.status == IDLE_TIMEOUT
 
 
 def own_trouble(error: Exception, exchange: Exchange) -> str | None:

@@ -4,7 +4,7 @@ The status and headers decide; errors while the body is read change nothing. If 
 the outcome depends on whether the request was sent, because only then can the receiver have acted.
 
 After a stale connection, the request is sent a second time. The first may have had its effect, so
-a failure of the second is AMBIGUOUS, whatever it would be by itself.
+the attempt is AMBIGUOUS if the second gets no answer either.
 """
 
 import math
@@ -36,11 +36,6 @@ TroubleKind = Literal[
 # The IETF draft "The Idempotency-Key HTTP Header Field", "Error Scenarios": a receiver answers 409
 # while an earlier request with the key is running, and the client repeats the request unchanged.
 _STILL_RUNNING: Final = 409
-
-MISREAD: Final = frozenset({400, 405, 414, 501})
-"""A server that has left one request's body unread takes it for the start of the next request. It
-then answers with one of these, and closes the connection. Python's ``http.server`` does so. The 405
-is from an application that was given a method such as ``{}POST``, and the connection stays open."""
 
 # Any other gRPC status is PERMANENT. UNAVAILABLE may come from a server that died in its handler.
 _GRPC: Final[dict[str, Verdict]] = {
@@ -183,12 +178,6 @@ def outcome(
     means = verdict(exchange.status, rules, in_doubt=in_doubt or exchange.stale is not None)
     if means == "SUCCEEDED":
         return Success()
-    if exchange.stale:
-        is_refused_twice = exchange.status in MISREAD and exchange.status == exchange.stale.status
-        # ``rdq._leaves_doubt`` knows such a 409 by its detail.
-        is_still_running = (exchange.status, means) == (_STILL_RUNNING, "TRANSIENT")
-        if not (is_refused_twice or is_still_running):
-            means = "AMBIGUOUS"
     return Failure(
         type=f"http.{exchange.status}",
         message=storable.text(f"HTTP {exchange.status} {exchange.reason}".rstrip()),

@@ -38,8 +38,9 @@ class Resends:
         """Whether claims ask. If they do not, each callback gets a new connection."""
 
     def refresh(self, rdq: Functions, endpoints: Sequence[Endpoint]) -> None:
-        """Let claims ask if there is an HTTP endpoint, and the role has the functions."""
-        is_wanted = self._is_on and any(not one.url.startswith("grpc") for one in endpoints)
+        """Let claims ask if an endpoint may be HTTPS, and the role has the functions."""
+        may_be_https = any(one.url.startswith(("https:", "env:")) for one in endpoints)
+        is_wanted = self._is_on and may_be_https
         self.in_claims = is_wanted and rdq.can_resend()
         if is_wanted and not self.in_claims and self._log_throttle.allows(_HINT):
             log(logging.WARNING, "cannot reuse connections", hint=_HINT)

@@ -222,12 +222,12 @@ create or replace function rdq._dead_reasons() returns text[]
 language sql immutable parallel safe
 return '{EXHAUSTED,PERMANENT,AMBIGUOUS,DEADLINE,VANISHED,UNROUTABLE,CANCELLED,BEHIND,DEAD_LETTERED}'::text[];
 
--- Tells whether an attempt that did not succeed may have had its effect. A callback that was sent twice fails as
--- AMBIGUOUS, unless the answer is a 409, which says that its first request is still running (engine/resend.sql).
+-- Tells whether an attempt that did not succeed may have had its effect. A callback that was sent twice has the
+-- class of its second answer, and nobody knows what became of its first request (engine/resend.sql).
 create or replace function rdq._leaves_doubt(outcome text, error_class text, error_type text, detail jsonb)
 returns boolean
 language sql immutable parallel safe
-return outcome = 'LEASE_EXPIRED' or error_class = 'AMBIGUOUS' or error_type = 'http.409' and detail ? 'resent';
+return outcome = 'LEASE_EXPIRED' or error_class = 'AMBIGUOUS' or error_type like 'http.%' and detail ? 'resent';
 
 -- Tells whether only a person may repeat the work after such a failure, even if the attempt was outside the budget.
 create or replace function rdq._forbids_repeat(error_class text, ambiguous_attempts integer) returns boolean

@@ -67,15 +67,15 @@ update rdq.lease set attempt_no = 2;
 select is(rdq.may_resend(:'task_id', :'claim_token'), false, 'nor in an extra attempt, whatever its budget');
 rollback to held;
 
-select rdq.fail(:'task_id', :'claim_token', 'http.409', error_class => 'TRANSIENT',
-  detail => '{"status": 409, "headers": {"retry-after": "1"}, "resent": true}');
+select rdq.fail(:'task_id', :'claim_token', 'http.503', error_class => 'TRANSIENT',
+  detail => '{"status": 503, "headers": {"retry-after": "1"}, "resent": true}');
 select is(rdq.complete_resent(:'task_id', :'claim_token'), false, 'a late success is stale');
 select pg_temp.pass('1 day');
 select claim_token from pg_temp.claim_one('q') \gset
-select ok(r.in_doubt, 'a 409 to a second request leaves doubt') from rdq.redelivery(:'task_id', :'claim_token') r;
+select ok(r.in_doubt, 'any answer to a second request leaves doubt') from rdq.redelivery(:'task_id', :'claim_token') r;
 select ok(rdq.complete_resent(:'task_id', :'claim_token'), 'the holder''s success counts');
 select is(h.detail, '{"resent": true}', 'and is marked') from rdq.history(:'task_id') h where h.outcome = 'SUCCEEDED';
-select is(h.detail ->> 'status', '409', 'while other attempts stay') from rdq.history(:'task_id', before => 2) h;
+select is(h.detail ->> 'status', '503', 'while other attempts stay') from rdq.history(:'task_id', before => 2) h;
 
 select * from finish();
 rollback;

@@ -16,7 +16,7 @@ LONG = "1 hour"
 
 @pytest.fixture(autouse=True)
 def patient(tmp_path, monkeypatch):
-    for name in ("IDLE", "GREATEST_AGE", "PAUSE", "GIVE_WAY", "STARVED"):
+    for name in ("IDLE", "GREATEST_AGE", "PAUSE"):
         monkeypatch.setattr(pool, f"{name}_SECONDS", 3600.0)
     monkeypatch.setattr(requests, "_DRAIN_SECONDS", 3600.0)
     AUTHORITY.cert_pem.write_to_path(tmp_path / "authority.pem")
@@ -27,7 +27,7 @@ def patient(tmp_path, monkeypatch):
 def keep():
     with ExitStack() as stack:
 
-        def start_keeper(behave, is_secure=False):
+        def start_keeper(behave, is_secure=True):
             tls = None
             if is_secure:
                 SERVER.configure_cert(tls := ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER))

@@ -55,12 +55,7 @@ def close_notify(request, connection):
     raise ConnectionAbortedError
 
 
-def idle_timeout(request, connection):
-    answer(408, "Connection: close")(request, connection)
-    raise ConnectionAbortedError
-
-
-HANG_UPS = [fin, rst, close_notify, idle_timeout]
+HANG_UPS = [fin, rst, close_notify]
 
 
 def fickle(seed):

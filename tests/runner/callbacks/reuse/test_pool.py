@@ -5,7 +5,7 @@ import errno
 import select
 import ssl
 from contextlib import contextmanager, suppress
-from http.server import BaseHTTPRequestHandler, HTTPServer, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from threading import Thread
 
 import aiohttp
@@ -21,7 +21,6 @@ from tests.support.waiting import LONGEST_SECONDS, wait_until
 
 EMPTY = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
 CHUNKED = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n"
-both = pytest.mark.parametrize("is_secure", [False, True], ids=["plain", "tls"])
 
 
 class Sender:
@@ -58,8 +57,7 @@ def sender(monkeypatch):
         loop.run(sender.client.__aexit__())
 
 
-@both
-def test_any_complete_success_leaves_its_connection_for_the_next_request(sender, keep, is_secure):
+def test_any_complete_success_leaves_its_connection_for_the_next_request(sender, keep):
     responses = [
         *map(answer, (202, 204)),
         raw(CHUNKED),
@@ -67,7 +65,7 @@ def test_any_complete_success_leaves_its_connection_for_the_next_request(sender,
         answer(200, body=b"x" * 900_000),
         OK,
     ]
-    receiver = keep(in_turn(OK, OK, *responses), is_secure)
+    receiver = keep(in_turn(OK, OK, *responses))
     assert sender.reuses(receiver.url, 2) == [False, False]
     assert all(sender.reuses(receiver.url, len(responses)))
     assert all(sender.reuses(receiver.url, 2, payload=b"x" * 5_000_000))
@@ -82,12 +80,9 @@ def test_a_closing_or_endless_response_ends_its_connection(sender, keep, behave)
     assert sender.reuses(receiver.url, 4) == [False, False, False, True]
 
 
-@both
-@pytest.mark.parametrize("hang_up", [*HANG_UPS, answer(405), raw(b"rest of a body" + EMPTY)])
-def test_a_stale_connection_is_reported_and_its_receiver_gets_new_ones(
-    sender, keep, hang_up, is_secure
-):
-    receiver = keep(in_turn(OK, OK, hang_up, OK), is_secure)
+@pytest.mark.parametrize("hang_up", HANG_UPS)
+def test_a_stale_connection_is_reported_and_its_receiver_gets_new_ones(sender, keep, hang_up):
+    receiver = keep(in_turn(OK, OK, hang_up, OK))
     with pytest.raises(StaleConnection):
         sender.reuses(receiver.url, 3)
     assert len(receiver.requests) == 3
@@ -95,13 +90,20 @@ def test_a_stale_connection_is_reported_and_its_receiver_gets_new_ones(
     assert sender.reuses(keep(OK).url, 3)[-1]
 
 
-def test_a_connection_that_breaks_within_a_response_is_not_stale(sender, keep):
+@pytest.mark.parametrize("beginning", [b"HTTP/1.1 2", b"rest of a body" + EMPTY])
+def test_a_connection_on_which_anything_has_arrived_is_not_stale(sender, keep, beginning):
     def begin(request, connection):
-        connection.sendall(b"HTTP/1.1 2")
+        connection.sendall(beginning)
         fin(request, connection)
 
-    with pytest.raises(aiohttp.ServerDisconnectedError):
+    with pytest.raises(aiohttp.ClientError):
         sender.reuses(keep(in_turn(OK, OK, begin)).url, 3)
+
+
+def test_plain_http_gets_a_new_connection_for_each_request(sender, keep):
+    receiver = keep(OK, is_secure=False)
+    assert not any(sender.reuses(receiver.url, 4))
+    assert [request.fields["connection"] for request in receiver.requests] == ["close"] * 4
 
 
 @pytest.mark.parametrize("surplus", [EMPTY, b"longer than declared"])
@@ -154,35 +156,17 @@ def test_what_arrives_on_an_idle_connection_answers_no_request(sender, keep, sta
         sender.wait_until(lambda: theirs not in receiver.open)
     exchange = sender.post(receiver.url)
     assert (exchange.status, exchange.reused) == (202, False)
-    assert sender.post(receiver.url).reused == (status == b"408")
-
-
-@pytest.mark.parametrize("payload", [b"{}", b'{"order": 42}'])
-def test_a_server_that_reads_no_body_does_not_refuse_the_next_task(sender, payload):
-    class Careless(BaseHTTPRequestHandler):
-        protocol_version = "HTTP/1.1"
-
-        def do_POST(self):
-            self.wfile.write(EMPTY)
-
-    with ThreadingHTTPServer(("127.0.0.1", 0), Careless) as server:
-        Thread(target=server.serve_forever, args=[0.02], daemon=True).start()
-        try:
-            with pytest.raises(StaleConnection):
-                sender.reuses(f"http://127.0.0.1:{server.server_port}/", 3, payload=payload)
-        finally:
-            server.shutdown()
+    assert not sender.post(receiver.url).reused
 
 
 @contextmanager
-def single_threaded(sender, response):
-    """Provide the URL of a server that accepts a connection only when the last one is closed."""
+def single_threaded(response):
+    """Provide the URL of Python's own server, which serves one connection and reads no body."""
 
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
 
         def do_POST(self):
-            self.rfile.read(int(self.headers["content-length"]))
             self.wfile.write(response)
 
     with HTTPServer(("127.0.0.1", 0), Handler) as server:
@@ -190,48 +174,27 @@ def single_threaded(sender, response):
         try:
             yield f"http://127.0.0.1:{server.server_port}/"
         finally:
-            sender.run(sender.client._idle.clear())
             server.shutdown()
 
 
-def test_an_idle_connection_does_not_block_a_single_threaded_server(sender, monkeypatch):
+@pytest.mark.parametrize("payload", [b"{}", b'{"order": 42}'])
+def test_a_careless_server_of_plain_http_refuses_and_starves_no_request(sender, payload):
     async def burst(url):
-        posts = [sender.client.post(Exchange(), url, {}, b"{}", may_reuse=True) for _ in range(4)]
+        posts = [sender.client.post(one, url, {}, payload, may_reuse=True) for one in exchanges]
         await asyncio.wait_for(asyncio.gather(*posts), LONGEST_SECONDS)
 
-    monkeypatch.setattr(pool, "GIVE_WAY_SECONDS", 0.01)
-    with single_threaded(sender, EMPTY) as url:
-        sender.post(url)
+    exchanges = [Exchange() for _ in range(4)]
+    with single_threaded(EMPTY) as url:
+        assert [sender.post(url, payload).status for _ in range(3)] == [200] * 3
         sender.run(burst(url))
-        assert sender.post(url).reused
-        assert sender.post(url, may_reuse=False).status == 200
+    assert [one.status for one in exchanges] == [200] * 4
 
 
-def test_a_busy_connection_does_not_starve_another_at_a_single_threaded_server(sender, monkeypatch):
-    async def beside_a_stream(url):
-        def post(exchange, may_reuse):
-            return sender.client.post(exchange, url, {}, b"{}", may_reuse=may_reuse)
-
-        async with asyncio.timeout(LONGEST_SECONDS):
-            for _ in range(2):
-                await post(Exchange(), may_reuse=True)
-            waiting = asyncio.create_task(post(other, may_reuse=False))
-            while not waiting.done():
-                await post(Exchange(), may_reuse=True)
-
-    monkeypatch.setattr(pool, "GIVE_WAY_SECONDS", 0.01)
-    monkeypatch.setattr(pool, "STARVED_SECONDS", 0.05)
-    other = Exchange()
-    with single_threaded(sender, EMPTY) as url:
-        sender.run(beside_a_stream(url))
-    assert other.status == 200
-
-
-def test_a_server_that_gives_no_length_is_asked_to_close(sender, monkeypatch):
+def test_a_server_that_gives_no_length_is_asked_to_close(sender, keep, monkeypatch):
     monkeypatch.setattr(requests, "_DRAIN_SECONDS", 0.01)
-    with single_threaded(sender, b"HTTP/1.1 200 OK\r\n\r\nok") as url:
-        exchanges = [sender.post(url) for _ in range(3)]
-    assert [(one.status, one.body) for one in exchanges] == [(200, b"ok")] * 3
+    receiver = keep(raw(b"HTTP/1.1 200 OK\r\n\r\nok"))
+    exchanges = [sender.post(receiver.url) for _ in range(3)]
+    assert [one.status for one in exchanges] == [200] * 3
     assert [one.body_ended for one in exchanges] == [True, False, True]
 
 
@@ -246,7 +209,7 @@ def test_a_connection_is_closed_when_it_is_idle_or_old(sender, keep, monkeypatch
 
 def test_idle_connections_and_remembered_receivers_are_bounded(sender, keep, monkeypatch):
     monkeypatch.setattr(pool, "MOST_RECEIVERS", 5)
-    receivers = [keep(OK, is_secure=True) for _ in range(8)]
+    receivers = [keep(OK) for _ in range(8)]
     for receiver in receivers:
         sender.reuses(receiver.url, 2)
     sender.wait_until(lambda: [len(one.open) for one in receivers] == [0] * 5 + [1] * 3)

@@ -56,16 +56,44 @@ def test_it_is_sent_again_and_the_history_and_a_metric_say_so(shop, queue, start
     assert registry.get_sample_value("rdq_callback_resends_total", labels) == 1
 
 
-def test_any_failure_of_the_second_request_leaves_the_task_in_doubt(shop, queue, start):
+@pytest.mark.parametrize("status", [400, 405, 414, 422])
+def test_a_rejection_decides_its_attempt_although_the_receiver_would_accept_a_repeat(
+    shop, queue, start, status
+):
     start()
-    for second in (fin, answer(404), answer(408), answer(503)):
+    reject = answer(status, "Connection: close", body=b"unknown sku")
+    for script in ([reject], [fin, reject]):
+        task = shop.play(*script)
+        assert shop.story(task) == (len(script), "PERMANENT")
+        detail = queue.last(task).detail
+        assert (detail["reused"], detail["body"]) == (True, "unknown sku")
+
+
+def test_a_408_is_not_sent_again_before_its_wait(shop, queue, start):
+    start()
+    shop.play()
+    shop.script.append(answer(408, "Retry-After: 7200", "Connection: close"))
+    queue.wait_for_outcomes("FAILED", task := queue.send())
+    assert shop.story(task) == (1, "TRANSIENT")
+    assert queue.last(task).detail["reused"]
+    assert (queue.task(task).next_attempt_at - queue.last(task).finished_at).total_seconds() >= 7200
+
+
+def test_a_second_request_has_the_class_of_its_answer_and_leaves_the_task_in_doubt(
+    shop, queue, start
+):
+    start()
+    for second, error_class in [
+        (fin, "AMBIGUOUS"),
+        (answer(501, "Connection: close"), "AMBIGUOUS"),
+        (answer(408), "TRANSIENT"),
+        (answer(503), "TRANSIENT"),
+        (answer(409), "TRANSIENT"),
+        (answer(409, "Retry-After: 0"), "TRANSIENT"),
+    ]:
         task = shop.play(fin, second, answer(409))
-        assert shop.story(task) == (4, "AMBIGUOUS TRANSIENT SUCCEEDED")
+        assert shop.story(task) == (4, f"{error_class} TRANSIENT SUCCEEDED")
         assert queue.history(task)[0].detail["resent"]
-    task = shop.play(fin, answer(409, "Retry-After: 0"), answer(409))
-    assert shop.story(task) == (4, "TRANSIENT TRANSIENT SUCCEEDED")
-    refuse = answer(400, "Connection: close")
-    assert shop.story(shop.play(refuse, refuse)) == (2, "PERMANENT")
 
 
 def test_it_stays_in_doubt_if_the_runner_cannot_connect_again(shop, queue, start, monkeypatch):

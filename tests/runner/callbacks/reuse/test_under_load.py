@@ -53,9 +53,8 @@ def check(db, arrivals):
     return sum(is_resent for *_, is_resent in attempts)
 
 
-@pytest.mark.parametrize("is_secure", [False, True], ids=["plain", "tls"])
-def test_hang_ups_at_generated_moments_fail_no_attempt(db, queue, start, keep, is_secure):
-    receiver = keep(fickle(seed=int(is_secure)), is_secure)
+def test_hang_ups_at_generated_moments_fail_no_attempt(db, queue, start, keep):
+    receiver = keep(fickle(seed=1))
     queue.set_endpoint(receiver.url, timeout=LONG)
     start(concurrency=4)
     for _ in range(ROUNDS):
