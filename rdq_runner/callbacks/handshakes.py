@@ -51,12 +51,14 @@ class TlsConnection(ssl.SSLObject):
         return data
 
 
-def tls_context() -> ssl.SSLContext:
-    """Return a TLS context that trusts the system's certificates.
+def tls_context(cafile: str | None = None) -> ssl.SSLContext:
+    """Return a TLS context that trusts the system's certificates, or else those of `cafile`.
 
     OpenSSL reads others from the variables SSL_CERT_FILE and SSL_CERT_DIR.
     """
-    context = ssl.create_default_context()
+    context = ssl.create_default_context(cafile=cafile)
+    # Python sets this since 3.13, and then refuses a CA that was made with openssl's defaults.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.set_alpn_protocols(["http/1.1"])
     context.sslobject_class = TlsConnection
     return context

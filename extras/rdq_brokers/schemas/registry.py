@@ -1,7 +1,6 @@
 """Asks a schema registry, by Confluent's REST API. It only reads."""
 
 import re
-import ssl
 import time
 from collections.abc import Mapping
 from contextlib import suppress
@@ -15,6 +14,7 @@ import orjson
 
 from rdq_brokers.adapter import TIMEOUT, RegistryDown
 from rdq_brokers.schemas.codec import Schema, Undecodable
+from rdq_runner.callbacks.handshakes import tls_context
 
 # The subject, the version or the schema. Any other 404 means that the URL is no registry's.
 _NOT_FOUND: Final = (40401, 40402, 40403)
@@ -159,7 +159,7 @@ def _client(settings: Mapping[str, str]) -> httpx.Client:
     for name, value in settings.items():
         if name.endswith(".location") and not Path(value).is_file():
             raise OSError(f"{name} is no file: {value}")
-    tls = ssl.create_default_context(cafile=settings.get("ssl.ca.location"))
+    tls = tls_context(settings.get("ssl.ca.location"))
     if certificate := settings.get("ssl.certificate.location"):
         # Without a password, OpenSSL would ask the terminal for one.
         password = settings.get("ssl.key.password", "")

@@ -24,6 +24,7 @@ from starlette.requests import Request
 from starlette.responses import RedirectResponse, Response
 from yarl import URL
 
+from rdq_runner.callbacks.handshakes import tls_context
 from rdq_runner.text.logs import log
 from rdq_server.core.database import Person
 from rdq_server.http.problems import Problem
@@ -36,6 +37,7 @@ FLOW_SECONDS: Final = 600
 DISCOVERY_SECONDS: Final = 300
 CLOCK_SKEW_SECONDS: Final = 60
 TIMEOUT: Final = aiohttp.ClientTimeout(total=10)
+_TLS: Final = tls_context()
 # Only signatures by a private key count. Providers add header fields of their own.
 _SIGNATURES: Final = JWSRegistry(
     algorithms=[f"{kind}{bits}" for kind in ("RS", "PS", "ES") for bits in (256, 384, 512)],
@@ -249,7 +251,7 @@ async def _fetch(
     try:
         async with (
             aiohttp.ClientSession(timeout=TIMEOUT, trust_env=True) as client,
-            client.request(method, address, allow_redirects=False, **request) as answer,
+            client.request(method, address, allow_redirects=False, ssl=_TLS, **request) as answer,
         ):
             body = await answer.read()
         if answer.status == 200:
