@@ -179,7 +179,7 @@ class Runner:
     :param claim_ahead: while handlers are quick, claim tasks before a slot is free for them. They
         wait for at most a second. It is off if a handler or a queue has a limit of its own here,
         and where no notification of a cancel would arrive.
-    :param reuse_connections: send an HTTP callback on an idle connection if its task may be
+    :param reuse_connections: send an HTTPS callback on an idle connection if its task may be
         repeated. With False, each gets a new connection.
     :param metrics_port: serve ``/metrics``, ``/healthz`` and ``/readyz`` on this port. 0 chooses a
         free port, None serves nothing.

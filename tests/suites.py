@@ -2,7 +2,7 @@
 
 core      guards the guarantees, with only Python and any PostgreSQL.
           A test is in it unless it is marked `slow`, uses one of FIXTURES, or is listed
-minimum   the core and the FRONT_ENDS without the tests of SQL, for the oldest versions of libraries
+minimum   the core, the FRONT_ENDS and CALLBACKS without the tests of SQL, for the oldest libraries
 thorough  the tests that are marked `thorough`, each with its reason. CI leaves out only these
 extended  all that are neither core nor thorough
 """
@@ -36,6 +36,7 @@ HEAVY = (
     "proof/test_outages.py",
     "runner/callbacks/egress",
     "runner/callbacks/reuse/test_under_load.py",
+    "runner/callbacks/servers",
     "runner/callbacks/test_grpc.py",
     "runner/database/test_pgbouncer.py",
     "runner/database/test_pooler_modes.py",
@@ -57,6 +58,7 @@ HEAVY = (
     "test_tree.py::*earlier_state*",
     # They need plpgsql_check, pg_cron, ICU, XML, IPv6 or Linux.
     "admin/cli/output/test_streams.py::test_a_full_disk_*",
+    "runner/callbacks/reuse/test_pool.py::test_no_delayed_ack_*",
     "runner/execution/test_children.py::test_nothing_outlives_a_runner_that_is_killed",
     "runner/monitoring/test_health.py::*ipv6*",
     "runner/schema/test_copies.py",
@@ -93,7 +95,6 @@ HEAVY = (
     "runner/callbacks/test_deliveries.py",
     "runner/callbacks/test_inside.py",
     "runner/callbacks/test_lanes.py",
-    "runner/callbacks/test_outcomes.py",
     "runner/callbacks/test_shortages.py",
     "runner/execution/test_around.py",
     "runner/execution/test_attempts.py::*300_megabytes*",
@@ -164,10 +165,12 @@ HEAVY = (
     "sql/races/test_strangers.py",
     "test_quick.py",
 )
+# They depend on the internals of aiohttp, so they run on its oldest version too.
+CALLBACKS = ("runner/callbacks/test_connections.py", "runner/callbacks/test_outcomes.py")
 FRONT_ENDS = ("admin/cli", "admin/operations", "server/api", "server/console", "server/signin")
 # No version of a Python package changes these, and the references are made with the locked ones.
 NOT_ON_MINIMUM = ("sql", "../pgtap_tests", "docs/test_reference.py")
-LEFT_OUT = {"core": HEAVY + FRONT_ENDS, "minimum": HEAVY + NOT_ON_MINIMUM}
+LEFT_OUT = {"core": HEAVY + FRONT_ENDS + CALLBACKS, "minimum": HEAVY + NOT_ON_MINIMUM}
 # Nothing else keeps a test out of CI.
 REASONS = ("large: ", "waits: ", "repeats: ")
 # The only skips that --no-skips lets pass: Debian has no package of .NET, and none of Citus.

@@ -8,6 +8,7 @@ import errno
 import re
 import socket
 import ssl
+import struct
 import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
@@ -29,8 +30,11 @@ from rdq_runner.callbacks.name_lookup import Resolver
 from rdq_runner.callbacks.proxy import Proxy
 from rdq_runner.callbacks.verdicts import Exchange, NotSent
 
-_HEAD_BYTES: Final = 65_536
+HEAD_BYTES: Final = 65_536
 _STALL_SECONDS: Final = 1.0
+# As long as asyncio waits for the end of a TLS connection.
+_FLUSH_SECONDS = 30.0
+_NO_LINGER: Final = struct.pack("ii", 1, 0)
 # RFC 9112, sections 4 and 5.
 _STATUS: Final = re.compile(rb"HTTP/1\.[01] ([0-9]{3})(?: (.*))?")
 _FIELD: Final = re.compile(rb"([!#$%&'*+.^_`|~0-9A-Za-z-]+):[ \t]*(.*)")
@@ -67,16 +71,22 @@ class Post:
         """How many bytes of the body aiohttp has yet to write."""
         return 0 if self.body.closed else self.size - self.body.tell()
 
+    @property
+    def bypasses_socket(self) -> bool:
+        """Whether the whole request has left on a new connection, but not through its `Socket`."""
+        is_sent = self.sockets and not self.is_answered_early
+        return bool(is_sent) and not any(tried.has_written for tried in self.sockets)
+
     def read_head(self, data: bytes) -> None:
         """Read the status and headers as soon as they arrive, and skip interim responses.
 
         aiohttp reports them only if everything that arrived together with them is valid. A
         malformed body, such as one longer than its declared length, would hide the status.
         """
-        if self.head_ended or self.head_bytes >= _HEAD_BYTES:
+        if self.head_ended or self.head_bytes >= HEAD_BYTES:
             return
         # A chunk may exceed the limit, and its beginning still matters.
-        data = data[: _HEAD_BYTES - self.head_bytes]
+        data = data[: HEAD_BYTES - self.head_bytes]
         self.head_bytes += len(data)
         self.line += data
         if b"\n" not in data:
@@ -171,10 +181,25 @@ class Connection(ResponseHandler):
         return False
 
     def hang_up(self) -> None:
-        """Close it. Without the abort, asyncio would wait 30 seconds for a silent TLS peer."""
+        """Close it. Without the abort, asyncio would wait for a peer that is silent or frozen."""
         if (transport := self.transport) and not transport.is_closing():
             self.close()
             transport.abort()
+        elif self._socket:
+            self._socket.give_up()
+
+    def reset(self) -> None:
+        """Hang up, and keep the kernel from delivering the rest of the request later."""
+        if self._socket:
+            with suppress(OSError):
+                self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _NO_LINGER)
+        self.hang_up()
+
+    def finish(self) -> None:
+        """Close it once the rest of the request is written, or has had its time."""
+        if self._socket and self._socket.is_behind:
+            asyncio.get_running_loop().call_later(_FLUSH_SECONDS, self._socket.give_up)
+        self.close()
 
     def connection_lost(self, exc: BaseException | None) -> None:
         """Leave the pool."""
@@ -185,6 +210,8 @@ class Connection(ResponseHandler):
     def data_received(self, data: bytes) -> None:
         """Give the bytes to the request that has the connection."""
         if post := self.post:
+            if self._socket and post.exchange.reused and not post.head_bytes:
+                self._socket.acknowledge()
             post.read_head(data)
             if post.exchange.status and post.unsent:
                 post.is_answered_early = True
@@ -221,6 +248,21 @@ class Socket(socket.socket):
 
     is_behind = False
     """The last write was not complete, so a part of the request is in asyncio's buffer, or lost."""
+    has_written = False
+
+    def acknowledge(self) -> None:
+        """Send the ACK that Linux would delay for 40 ms on a reused connection.
+
+        A server with Nagle's algorithm holds back the rest of its response until then.
+        """
+        if hasattr(socket, "TCP_QUICKACK"):
+            with suppress(OSError):
+                self.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
+
+    def give_up(self) -> None:
+        """Make all further writes fail, so that a transport that is closing gets to its end."""
+        with suppress(OSError):
+            self.shutdown(socket.SHUT_RDWR)
 
     def send(self, data: Any, flags: int = 0, /) -> int:
         """Write one buffer."""
@@ -233,7 +275,7 @@ class Socket(socket.socket):
         return self._write(size, super().sendmsg, buffers, *rest)
 
     def _write(self, size: int, write: Callable[..., int], *arguments: Any) -> int:
-        self.is_behind = True
+        self.is_behind = self.has_written = True
         try:
             written = write(*arguments)
         except (BrokenPipeError, ConnectionResetError):
@@ -246,7 +288,8 @@ class Connector(aiohttp.TCPConnector):
     """Opens connections, and leaves it to the client to keep or close them.
 
     No public hook of aiohttp has the received bytes, or replaces its pool. So this class uses three
-    private names: ``_factory``, ``_create_connection`` and ``_release``. Tests notice a change.
+    private names: ``_factory``, ``_create_connection`` and ``_release``. pyproject.toml admits
+    only the versions of aiohttp that are tested.
     """
 
     def __init__(
@@ -308,4 +351,4 @@ class Connector(aiohttp.TCPConnector):
 
     def _release(self, key: Any, protocol: ResponseHandler, *, should_close: bool = False) -> None:
         if should_close:
-            protocol.close()
+            protocol.force_close()  # only marks it

@@ -107,7 +107,8 @@ class Callbacks:
     def start(self) -> None:
         """Start the thread, and wait until it accepts attempts."""
         # Made here, so that the caller learns of a lack of files and does not wait for ever.
-        self._loop = asyncio.new_event_loop()
+        # The application may have chosen uvloop, which would bypass `connections.Socket`.
+        self._loop = asyncio.SelectorEventLoop()
         try:
             self._thread.start()
         except RuntimeError:

@@ -11,6 +11,8 @@ aiohttp repeats no POST.
 
 import asyncio
 import errno
+import inspect
+import logging
 import re
 import socket
 import ssl
@@ -25,19 +27,28 @@ import aiohttp
 from yarl import URL
 
 from rdq_runner.callbacks import hosts, pool
-from rdq_runner.callbacks.connections import POST, Connection, Connector, DestinationRefused, Socket
+from rdq_runner.callbacks.connections import (
+    HEAD_BYTES,
+    POST,
+    Connection,
+    Connector,
+    DestinationRefused,
+    Socket,
+)
 from rdq_runner.callbacks.connections import Post as _Post
 from rdq_runner.callbacks.destinations import Destinations
 from rdq_runner.callbacks.egress import Egress
 from rdq_runner.callbacks.handshakes import TlsConnection
 from rdq_runner.callbacks.name_lookup import TooManyNames
-from rdq_runner.callbacks.verdicts import Exchange, NotSent, Trouble
+from rdq_runner.callbacks.verdicts import MISDIRECTED, Exchange, NotSent, Trouble
 from rdq_runner.tasks import shortages
+from rdq_runner.text.logs import LogThrottle, log
 from rdq_runner.text.responses import BODY_BYTES
 
 # To read more of a body that nobody needs, or to wait longer for it, costs more than a handshake.
 _DRAIN_BYTES: Final = 1024 * 1024
 _DRAIN_SECONDS = 0.25
+_MOST_HEADERS: Final = 500
 _PATH: Final = re.compile(r"(://[^/?\s]*[/?])\S*")
 _UNSENDABLE: Final = re.compile(r"[\x00-\x20\x7f]")
 
@@ -70,6 +81,7 @@ class Client:
         self._destinations = destinations
         self._tls = tls
         self._idle = pool.Pool[Connection](concurrency)
+        self._log_throttle = LogThrottle(seconds=3600)
         self._session: aiohttp.ClientSession
 
     async def __aenter__(self) -> Self:
@@ -80,12 +92,16 @@ class Client:
             socket_factory=self._open_socket,
             use_dns_cache=False,
         )
+        limits: dict[str, Any] = {"max_field_size": HEAD_BYTES, "max_line_size": HEAD_BYTES}
+        if "max_headers" in inspect.signature(aiohttp.ClientSession).parameters:
+            limits["max_headers"] = _MOST_HEADERS
         self._session = aiohttp.ClientSession(
             auto_decompress=False,
             connector=connector,
             cookie_jar=aiohttp.DummyCookieJar(),
             timeout=_NO_TIMEOUT,
             trust_env=False,
+            **limits,
         )
         return self
 
@@ -178,17 +194,21 @@ class Client:
         if connection is None:
             return
         connection.post = None
-        if connection.has_surplus or (post.head_ended and post.exchange.status is None):
+        status = post.exchange.status
+        if connection.has_surplus or (post.head_ended and status is None):
             self._idle.pause(post.origin, pool.LONG_PAUSE_SECONDS)
         # After a timeout too: the network may have dropped all of the receiver's connections.
-        elif post.exchange.reused and post.exchange.status is None:
+        elif post.exchange.reused and status in (None, MISDIRECTED):
             self._idle.pause(post.origin, pool.PAUSE_SECONDS)
+        if status is None:
+            connection.reset()
         # A receiver that forgets to return after an error goes on to send its usual 200.
-        is_success = post.exchange.status in range(HTTPStatus.OK, HTTPStatus.MULTIPLE_CHOICES)
-        if keeps and is_success and connection.is_reusable and not post.is_answered_early:
+        elif status not in range(HTTPStatus.OK, HTTPStatus.MULTIPLE_CHOICES):
+            connection.hang_up()
+        elif keeps and connection.is_reusable and not post.is_answered_early:
             self._idle.put(connection, post.exchange.timeout)
         else:
-            connection.close()
+            connection.finish()
 
     async def _send(
         self, post: _Post, target: URL, fields: Mapping[str, str], keeps: bool, *, drains: bool
@@ -204,6 +224,9 @@ class Client:
         async with self._session.post(
             target, allow_redirects=False, data=body, headers=fields, ssl=tls
         ) as response:
+            if post.bypasses_socket and self._log_throttle.allows("aiohttp"):
+                hint = "An early answer may be lost. Install an aiohttp that rdq-runner allows"
+                log(logging.ERROR, "aiohttp bypasses rdq", version=aiohttp.__version__, hint=hint)
             exchange.status = response.status
             exchange.reason = response.reason or ""
             for name, value in response.headers.items():

@@ -37,6 +37,9 @@ TroubleKind = Literal[
 # while an earlier request with the key is running, and the client repeats the request unchanged.
 _STILL_RUNNING: Final = 409
 
+MISDIRECTED: Final = 421
+"""Speaks of the connection, so a new one may serve the request (RFC 9110, section 15.5.20)."""
+
 # Any other gRPC status is PERMANENT. UNAVAILABLE may come from a server that died in its handler.
 _GRPC: Final[dict[str, Verdict]] = {
     "OK": "SUCCEEDED",
@@ -178,6 +181,8 @@ def outcome(
     means = verdict(exchange.status, rules, in_doubt=in_doubt or exchange.stale is not None)
     if means == "SUCCEEDED":
         return Success()
+    if exchange.reused and exchange.status == MISDIRECTED:
+        means = means or "TRANSIENT"
     return Failure(
         type=f"http.{exchange.status}",
         message=storable.text(f"HTTP {exchange.status} {exchange.reason}".rstrip()),

@@ -140,7 +140,7 @@ log_format_option = option(
     "RDQ_REUSE_CONNECTIONS",
     default=True,
     show_default=True,
-    help="Send an HTTP callback on an idle connection if its task may be repeated.",
+    help="Send an HTTPS callback on an idle connection if its task may be repeated.",
 )
 @option(
     "--allow-destination",

@@ -3,6 +3,7 @@
 import asyncio
 import errno
 import select
+import socket
 import ssl
 from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -98,6 +99,13 @@ def test_a_connection_on_which_anything_has_arrived_is_not_stale(sender, keep, b
 
     with pytest.raises(aiohttp.ClientError):
         sender.reuses(keep(in_turn(OK, OK, begin)).url, 3)
+
+
+def test_no_delayed_ack_holds_up_a_server_that_writes_its_response_in_parts(sender, keep):
+    receiver = keep(OK)
+    sender.reuses(receiver.url, 5)
+    [idle] = sender.client._idle._idle_until
+    assert idle._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK)
 
 
 def test_plain_http_gets_a_new_connection_for_each_request(sender, keep):

@@ -69,6 +69,12 @@ def test_a_rejection_decides_its_attempt_although_the_receiver_would_accept_a_re
         assert (detail["reused"], detail["body"]) == (True, "unknown sku")
 
 
+def test_a_421_is_retried_on_a_new_connection_where_it_is_final(shop, start):
+    start()
+    assert shop.story(shop.play(answer(421))) == (2, "TRANSIENT SUCCEEDED")
+    assert shop.story(shop.play(answer(421), answer(421))) == (2, "TRANSIENT PERMANENT")
+
+
 def test_a_408_is_not_sent_again_before_its_wait(shop, queue, start):
     start()
     shop.play()
