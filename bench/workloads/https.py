@@ -21,11 +21,9 @@ from bench.payloads import payloads
 from bench.peer import Peer
 from bench.processes import WorkerFailed, exported, saying_where
 from bench.stage import Stage, wait_for
-from bench.tables import PER_CPU_SECOND, RELEASE
+from bench.tables import PER_CPU_SECOND
 
 TASKS: Final = 10_000
-RELEASE_TASKS: Final = 2_000
-"""The last release opens a connection for each, so it gets fewer."""
 SERIAL_TASKS: Final = 50
 WARM_UP_SHARE: Final = 0.2
 CONCURRENCY: Final = 100
@@ -38,7 +36,7 @@ def cases(options: Options) -> Sequence[Case]:
     """A hundred at once on the loopback, and one at a time at a distance."""
 
     def near(contender: Rdq | Peer, stage: Stage) -> Figures:
-        tasks = options.tasks or (RELEASE_TASKS if contender.name == RELEASE else TASKS)
+        tasks = options.tasks or TASKS
         with nginx(stage) as receiver:
             return _measure(contender, stage, receiver, receiver.port, tasks, in_order=False)
 

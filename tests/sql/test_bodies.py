@@ -11,7 +11,16 @@ import pytest
 
 from rdq_runner.schema import schema_files
 from rdq_runner.schema.migrate import migrate
-from tests.runner.schema.releases import FIFTH, FOURTH, LATEST, SECOND, SIXTH, THIRD, Release
+from tests.runner.schema.releases import (
+    FIFTH,
+    FOURTH,
+    LATEST,
+    SECOND,
+    SEVENTH,
+    SIXTH,
+    THIRD,
+    Release,
+)
 from tools.postgres import Server, system_versions
 
 AVAILABLE = "select 1 from pg_available_extensions where name = 'plpgsql_check'"
@@ -68,7 +77,7 @@ def test_every_name_in_a_body_exists_and_is_schema_qualified(checker):
     ]
 
 
-@pytest.mark.parametrize("commit", [SECOND, THIRD, FOURTH, FIFTH, SIXTH, LATEST])
+@pytest.mark.parametrize("commit", [SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, LATEST])
 def test_the_functions_of_a_release_work_on_the_tables_of_this_one(checker, commit, tmp_path):
     """They run between the steps of an upgrade, where a new column can make a name ambiguous."""
     release = Release.unpack(commit, tmp_path)

@@ -12,7 +12,7 @@ from tests.support import pythons
 from tools import history
 
 FIRST, SECOND, THIRD, FOURTH, FIFTH = "67e302d", "da8fc4f", "470d2e7", "0a98dbb9", "85c99adc"
-SIXTH = "dbe82843"
+SIXTH, SEVENTH = "dbe82843", "000209fb"
 LATEST = history.LAST_RELEASE
 # With what their rdq.version() returns. Before revisions, several schemas had one version.
 VERSIONS = {
@@ -29,10 +29,11 @@ VERSIONS = {
     FIFTH: "0.2.10",
     "ba3ffd92": "0.2.12",
     SIXTH: "0.2.15",
-    LATEST: "0.2.23",
+    SEVENTH: "0.2.23",
+    LATEST: "0.2.32",
 }
 REVISION_25, REVISION_26, REVISION_29 = "dd9d8674", "3e77fd0c", "dfc6fd62"
-# The other sets of tables since the latest release. Only their stored rows are tested.
+# The other sets of tables between 0.6.0 and 0.7.0. Only their stored rows are tested.
 INTERIM_VERSIONS = {REVISION_25: "0.2.25", REVISION_26: "0.2.26", REVISION_29: "0.2.29"}
 # The checkout has the revision of the latest release until `make release` raises it.
 OLDER = [commit for commit, version in VERSIONS.items() if version != NEEDED_SCHEMA]

@@ -3,7 +3,7 @@
 from psycopg.conninfo import make_conninfo
 
 from rdq_runner import migrate
-from tests.runner.schema.releases import LATEST
+from tests.runner.schema.releases import SEVENTH
 from tests.runner.schema.ways import as_superuser, dump, execute
 
 TABLES_WITH = """
@@ -24,7 +24,7 @@ WRAPPER = """
 
 def test_roles_with_grants_of_their_own_go_on_after_an_upgrade(new_role, bare, release_of):
     backup, partial, loader, blind, reader, definer, caller = (new_role() for _ in range(7))
-    release_of(LATEST).install(bare)
+    release_of(SEVENTH).install(bare)
     execute(
         superuser := as_superuser(bare),
         f"""{WRAPPER}; alter function jobs.try owner to {definer};

@@ -27,6 +27,7 @@ from tests.runner.schema.releases import (
     OLDER,
     REVISION_29,
     SECOND,
+    SEVENTH,
     SIXTH,
     THIRD,
     VERSIONS,
@@ -176,7 +177,8 @@ def acting_as(role, dsn, query):
         (FOURTH, "rdq.due"),
         (FIFTH, "rdq.attempt, rdq.gate"),
         (SIXTH, "rdq.dedupe, rdq.trip"),
-        (LATEST, "rdq.dedupe, rdq.trip"),
+        (SEVENTH, "rdq.dedupe, rdq.trip"),
+        (LATEST, "rdq.dedupe, rdq.due, rdq.lease, rdq.task"),
     ],
 )
 @pytest.mark.parametrize("upgrade", [with_psql, with_the_statement])
@@ -192,7 +194,7 @@ def test_an_upgrade_waits_for_no_table_that_it_leaves_as_it_is(old, tables, upgr
 # Revisions 8 and 9 have the tables of 10.
 BETWEEN_RELEASES = ["2315e8f", "6a971a7", "4ff38f1", "f4a9cc74", *INTERIM_VERSIONS]
 USUAL_UPGRADES = [
-    *product(WAYS, [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, LATEST]),
+    *product(WAYS, [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, LATEST]),
     (with_psql, REVISION_29),
 ]
 
@@ -276,7 +278,7 @@ def test_a_statement_that_has_chosen_a_language_goes_on_across_an_upgrade(old):
         assert [first, statement.fetchone()] == execute(old, calls)
 
 
-@pytest.mark.parametrize("commit", [FOURTH, FIFTH, SIXTH, LATEST])
+@pytest.mark.parametrize("commit", [FOURTH, FIFTH, SIXTH, SEVENTH, LATEST])
 def test_keys_trips_and_incidents_go_on_after_an_upgrade(ask):
     holders = "select dedupe_key, id from rdq.task where queue = 'keyed' order by 1"
     for key, task in ask(holders):
@@ -291,7 +293,7 @@ def test_keys_trips_and_incidents_go_on_after_an_upgrade(ask):
     assert ask("select handler from rdq.tasks where queue = 'narrow'") == [("chat",)]
 
 
-@pytest.mark.parametrize("commit", [SIXTH, LATEST])
+@pytest.mark.parametrize("commit", [SIXTH, SEVENTH, LATEST])
 def test_recovery_delivers_what_a_release_has_followed_or_only_noted(new, ask):
 
     def is_delivered():
@@ -306,7 +308,7 @@ def test_recovery_delivers_what_a_release_has_followed_or_only_noted(new, ask):
         wait_until(is_delivered)
 
 
-@pytest.mark.parametrize("commit", [LATEST])
+@pytest.mark.parametrize("commit", [SEVENTH, LATEST])
 def test_withdrawals_and_tasks_that_were_claimed_ahead_go_on_after_an_upgrade(ask):
     held = "(task_id, claim_token{}) from rdq.lease where runner = '{}'"
     ask("select rdq.fail" + held.format(", 'E', error_class => 'TRANSIENT'", "reminder"))
@@ -416,7 +418,7 @@ def test_what_a_release_has_stored_of_a_customer_is_erased(commit, release_of, i
         assert db.execute("select from rdq.tasks where queue = 'q'").rowcount == 12
 
 
-@pytest.mark.parametrize("commit", [THIRD, FOURTH, FIFTH, SIXTH, LATEST])
+@pytest.mark.parametrize("commit", [THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, LATEST])
 def test_the_stacks_of_a_release_read_back_and_no_fingerprint_changes(old, commit):
     given = stacks.failures(commit, shapes=60)
     with psycopg.connect(old, autocommit=True, prepare_threshold=None) as db:
@@ -481,7 +483,10 @@ def test_direct_grants_of_0_1_0_are_granted_again(new_role, old):
 
 @pytest.mark.parametrize(
     ("upgrade", "commit"),
-    [*product(WAYS, [SECOND, THIRD, FOURTH, FIFTH]), (with_psql, SIXTH), (with_psql, LATEST)],
+    [
+        *product(WAYS, [SECOND, THIRD, FOURTH, FIFTH]),
+        *product([with_psql], [SIXTH, SEVENTH, LATEST]),
+    ],
 )
 def test_every_function_and_view_of_a_release_is_replaced_in_place(old_to_read, new_to_read):
     # So what depends on it stays, and a call that is under way finds it.
@@ -501,7 +506,7 @@ def test_an_upgrade_clears_the_comments_on_private_functions(old_to_read, new_to
     assert execute(new_to_read, commented) == [(0,)]
 
 
-@pytest.mark.parametrize("commit", [SECOND, THIRD, FOURTH, FIFTH, SIXTH, LATEST])
+@pytest.mark.parametrize("commit", [SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, LATEST])
 def test_the_commands_of_a_release_work_on_this_schema(old, commit, release_of):
     execute(as_superuser(old), "create publication everything for all tables")
     migrate(old)
@@ -535,7 +540,7 @@ def test_no_released_step_was_edited_without_saying_what_it_corrects(commit, rel
         assert text == ours[path.stem] or f"Corrects {sha256(text)}" in ours[path.stem]
 
 
-@pytest.mark.parametrize("commit", [THIRD, FOURTH, FIFTH, SIXTH, LATEST])
+@pytest.mark.parametrize("commit", [THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, LATEST])
 def test_every_task_has_the_envelope_that_it_had(old_to_read, new_to_read):
     envelopes = "select id, rdq.envelope(id) from rdq.task"
     before = dict(execute(old_to_read, envelopes))

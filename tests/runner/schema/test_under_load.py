@@ -22,7 +22,7 @@ from psycopg.conninfo import make_conninfo
 
 from rdq_runner.database.version import NEEDED_SCHEMA
 from tests.runner.schema.load import Client, allow, do_a_round
-from tests.runner.schema.releases import FIFTH, FOURTH, LATEST, SECOND, SIXTH, THIRD
+from tests.runner.schema.releases import FIFTH, FOURTH, LATEST, SECOND, SEVENTH, SIXTH, THIRD
 from tests.runner.schema.ways import execute, with_psql, with_the_statement
 from tests.support.invariants import assert_conserved
 from tests.support.marks import thorough
@@ -209,6 +209,7 @@ def with_patience(upgrade, dsn):
     scope="module",
     params=[
         LATEST,
+        SEVENTH,
         SIXTH,
         FIFTH,
         FOURTH,
