@@ -404,9 +404,9 @@ class Handlers(Mapping[str, Handler]):
         - Each hook gets a copy of the context variables as the handler and the hooks of `around`
           have left them. A callback and a child process leave none, and a timeout may leave none.
         - Unless the attempt has succeeded, its connections and sessions are left out, so that a
-          hook cannot commit half of its work. That is each variable whose value, or a direct item
-          or attribute of it, has a method ``commit`` or ``rollback``. So keep a request id in a
-          variable of its own, and do not look up a session by that id.
+          hook cannot commit half of its work. That is each variable whose value has a method
+          ``commit`` or ``rollback``, or leads to one within two items or attributes. Sentry's
+          scope stays. Give a request id a variable of its own, and look up no session by it.
         - An exception of a hook is logged by its type, and changes nothing else.
 
         :raises TypeError: `hook` is not such a function.

@@ -6,8 +6,13 @@ Its `Task` carries both, so they are freed even if no report comes.
 import gc
 from contextlib import suppress
 from contextvars import Context, copy_context
+from types import FunctionType, ModuleType
+from typing import Final
 
 from rdq_runner.tasks.task import Task, state_of
+
+# As in `state.connections["default"]`. Much further, a request leads to its whole application.
+_STEPS_TO_CONNECTION: Final = 2
 
 
 def keep_context(task: Task) -> None:
@@ -22,13 +27,13 @@ def context_of(task: Task) -> Context:
 
 
 def without_transactions(context: Context) -> Context:
-    """Return a copy without the variables that are, or directly hold, a connection or a session.
+    """Return a copy without the variables that are, or hold, a connection or a session.
 
     That of a failed attempt may have half of its writes, and a hook's commit would keep them.
     """
     rest = Context()
     for variable, value in context.items():
-        if not any(map(_can_end_transaction, {*map(type, _within_reach(value))})):
+        if not any(map(_can_end_transaction, _types_within_reach(value))):
             rest.run(variable.set, value)
     return rest
 
@@ -37,15 +42,20 @@ def _can_end_transaction(kind: type) -> bool:
     return any(callable(getattr(kind, name, None)) for name in ("commit", "rollback"))
 
 
-def _within_reach(value: object) -> list[object]:
-    """Return a value, its items and attributes, and what the proxies among those stand for."""
-    parts = _parts(value)
-    proxies = [part for part in parts if hasattr(type(part), "__getattr__")]
-    return [value, *parts, *(inner for proxy in proxies for inner in _parts(proxy))]
+def _types_within_reach(value: object) -> set[type]:
+    reached, kinds = [value], {type(value)}
+    for _ in range(_STEPS_TO_CONNECTION):
+        reached = [part for whole in reached for part in _parts(whole)]
+        kinds.update(map(type, reached))
+    return kinds
 
 
 def _parts(value: object) -> list[object]:
     """Return items and attributes without running the value's code, which may query or raise."""
+    kind = type(value)
+    # Code holds the globals of its module, and Sentry's scope holds things only to describe them.
+    if issubclass(kind, type | FunctionType | ModuleType) or kind.__module__ == "sentry_sdk.scope":
+        return []
     parts = gc.get_referents(value)
     with suppress(AttributeError):
         parts.extend(object.__getattribute__(value, "__dict__").values())

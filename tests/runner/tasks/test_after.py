@@ -158,8 +158,9 @@ def test_only_after_a_success_does_a_hook_get_connections_and_sessions(rdq, db, 
     scope.set_extra("connection", db)
     risky = [db, db.cursor(), Session(), {"db": db}, [db], (1, db), Slotted(db), Plain(db)]
     risky += [SimpleNamespace(db=db), Wrapper(db), {"db": Wrapper(db)}]
+    risky += [Plain({"default": db}), Slotted(Plain(Session())), [{"db": db}]]
     harmless = ["request 7", None, scope, {"commit": 1}, SimpleNamespace(commit="75b5c95c"), Plain]
-    harmless += [SimpleLazyObject(lambda: evaluated.append(1))]
+    harmless += [SimpleLazyObject(lambda: evaluated.append(1)), {"scope": scope}]
     variables = {ContextVar("any"): value for value in risky + harmless}
     handlers, seen = Handlers(), []
     handlers.after(lambda *_: seen.extend(id(v.get()) for v in variables if v in copy_context()))
