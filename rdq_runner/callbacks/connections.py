@@ -32,8 +32,6 @@ from rdq_runner.callbacks.verdicts import Exchange, NotSent
 
 HEAD_BYTES: Final = 65_536
 _STALL_SECONDS: Final = 1.0
-# As long as asyncio waits for the end of a TLS connection.
-_FLUSH_SECONDS = 30.0
 _NO_LINGER: Final = struct.pack("ii", 1, 0)
 # RFC 9112, sections 4 and 5.
 _STATUS: Final = re.compile(rb"HTTP/1\.[01] ([0-9]{3})(?: (.*))?")
@@ -195,23 +193,23 @@ class Connection(ResponseHandler):
                 self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _NO_LINGER)
         self.hang_up()
 
-    def finish(self) -> None:
-        """Close it once the rest of the request is written, or has had its time."""
+    def finish(self, seconds: float) -> None:
+        """Close it once the rest of the request is written, or has had so long for that."""
         if self._socket and self._socket.is_behind:
-            asyncio.get_running_loop().call_later(_FLUSH_SECONDS, self._socket.give_up)
+            asyncio.get_running_loop().call_later(seconds, self._socket.give_up)
         self.close()
 
     def connection_lost(self, exc: BaseException | None) -> None:
         """Leave the pool."""
         self._idle.forget(self)
         self.lost.set()
+        if self.writing_paused:  # or aiohttp 3.12 leaves an exception that nobody retrieves
+            self.resume_writing()
         super().connection_lost(exc)
 
     def data_received(self, data: bytes) -> None:
         """Give the bytes to the request that has the connection."""
         if post := self.post:
-            if self._socket and post.exchange.reused and not post.head_bytes:
-                self._socket.acknowledge()
             post.read_head(data)
             if post.exchange.status and post.unsent:
                 post.is_answered_early = True
@@ -250,14 +248,16 @@ class Socket(socket.socket):
     """The last write was not complete, so a part of the request is in asyncio's buffer, or lost."""
     has_written = False
 
-    def acknowledge(self) -> None:
-        """Send the ACK that Linux would delay for 40 ms on a reused connection.
+    def recv_into(self, *arguments: Any, **options: Any) -> int:
+        """Read for TLS, and send the ACK that Linux would delay for 40 ms.
 
-        A server with Nagle's algorithm holds back the rest of its response until then.
+        A server with Nagle's algorithm holds back the rest of its response until that ACK, unless
+        it closes the connection.
         """
-        if hasattr(socket, "TCP_QUICKACK"):
-            with suppress(OSError):
-                self.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
+        size = super().recv_into(*arguments, **options)
+        with suppress(AttributeError, OSError):  # other systems lack the option
+            self.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
+        return size
 
     def give_up(self) -> None:
         """Make all further writes fail, so that a transport that is closing gets to its end."""

@@ -200,15 +200,14 @@ class Client:
         # After a timeout too: the network may have dropped all of the receiver's connections.
         elif post.exchange.reused and status in (None, MISDIRECTED):
             self._idle.pause(post.origin, pool.PAUSE_SECONDS)
+        # A receiver that forgets to return after an error goes on to send its usual 200.
+        is_success = status in range(HTTPStatus.OK, HTTPStatus.MULTIPLE_CHOICES)
         if status is None:
             connection.reset()
-        # A receiver that forgets to return after an error goes on to send its usual 200.
-        elif status not in range(HTTPStatus.OK, HTTPStatus.MULTIPLE_CHOICES):
-            connection.hang_up()
-        elif keeps and connection.is_reusable and not post.is_answered_early:
+        elif keeps and is_success and connection.is_reusable and not post.is_answered_early:
             self._idle.put(connection, post.exchange.timeout)
         else:
-            connection.finish()
+            connection.finish(post.exchange.timeout)
 
     async def _send(
         self, post: _Post, target: URL, fields: Mapping[str, str], keeps: bool, *, drains: bool

@@ -7,6 +7,7 @@ import subprocess
 from contextlib import suppress
 from importlib.metadata import requires, version
 from pathlib import Path
+from threading import Event
 
 import pytest
 import uvloop
@@ -65,15 +66,34 @@ def test_a_frozen_receiver_keeps_no_socket_of_an_attempt_that_has_ended(
             answer(status)(*call)
         receiver.ended.wait()
 
-    monkeypatch.setattr(connections, "_FLUSH_SECONDS", 0.01)
     monkeypatch.setattr(connections, "_STALL_SECONDS", 0.01)
     queue.alter(max_attempts=1, max_payload_bytes=LARGE)
     tls = request.getfixturevalue("tls") if is_secure else None
     receiver = receive(freeze, reads_bodies=False, tls=tls)
-    queue.set_endpoint(receiver.url, timeout="1 hour" if status else "1 second")
+    queue.set_endpoint(receiver.url, timeout="1 second")
     start()
-    queue.wait_for("SUCCEEDED" if status == 202 else "DEAD", queue.send(b"x" * LARGE))
+    task = queue.send(b"x" * LARGE)
+    wait_until(lambda: queue.outcomes(task))
     wait_until(lambda: all(one.fileno() == -1 for one in sockets))
+
+
+@pytest.mark.parametrize("status", [202, 303])
+def test_a_receiver_that_reads_only_after_its_success_gets_all_that_was_written(
+    queue, start, receive, status
+):
+    def read_late(request, connection):
+        answer(status)(request, connection)
+        has_succeeded.wait()
+        with connection.makefile("rb") as rest:
+            endings.append(rest.read()[-3:])
+
+    has_succeeded, endings = Event(), []
+    rules = [{"status": "303", "class": "SUCCEEDED"}]
+    queue.set_endpoint(receive(read_late, reads_bodies=False).url, timeout="1 hour", rules=rules)
+    start()
+    queue.wait_for("SUCCEEDED", queue.send(b"x" * 900_000 + b"end"))
+    has_succeeded.set()
+    assert wait_until(lambda: endings) == [b"end"]
 
 
 @pytest.mark.parametrize("size", [1_000_000, LARGE])

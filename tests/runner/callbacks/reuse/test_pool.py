@@ -7,7 +7,7 @@ import socket
 import ssl
 from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, HTTPServer
-from threading import Thread
+from threading import Event, Thread
 
 import aiohttp
 import pytest
@@ -103,9 +103,11 @@ def test_a_connection_on_which_anything_has_arrived_is_not_stale(sender, keep, b
 
 def test_no_delayed_ack_holds_up_a_server_that_writes_its_response_in_parts(sender, keep):
     receiver = keep(OK)
-    sender.reuses(receiver.url, 5)
-    [idle] = sender.client._idle._idle_until
-    assert idle._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK)
+    sender.post(receiver.url)
+    for _ in range(4):
+        sender.post(receiver.url)
+        [idle] = sender.client._idle._idle_until
+        assert idle._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK)
 
 
 def test_plain_http_gets_a_new_connection_for_each_request(sender, keep):
@@ -155,10 +157,16 @@ def test_a_receiver_that_always_answers_twice_gets_no_reuse(sender, keep, monkey
 @pytest.mark.parametrize("is_read", [False, True])
 @pytest.mark.parametrize("status", [b"200", b"408"])
 def test_what_arrives_on_an_idle_connection_answers_no_request(sender, keep, status, is_read):
-    receiver = keep(in_turn(OK, OK, answer(202)))
+    def answer_again_later(request, connection):
+        OK(request, connection)
+        is_idle.wait()
+        connection.sendall(EMPTY.replace(b"200", status))
+
+    is_idle = Event()
+    receiver = keep(in_turn(OK, answer_again_later, answer(202)))
     sender.reuses(receiver.url, 2)
     [idle], theirs = sender.client._idle._idle_until, receiver.open[-1]
-    theirs.sendall(EMPTY.replace(b"200", status))
+    is_idle.set()
     assert select.select([idle._socket], [], [], LONGEST_SECONDS)[0]
     if is_read:
         sender.wait_until(lambda: theirs not in receiver.open)
