@@ -16,6 +16,8 @@ connection, and the name of a statement could then mean another client's.
 Results do not depend on the settings of a database or a role: they are binary, and text is UTF-8.
 """
 
+import asyncio
+import itertools
 import logging
 import math
 import random
@@ -32,6 +34,7 @@ from rdq_runner.database.configuration_errors import Misconfigured
 from rdq_runner.database.connector import Connector
 from rdq_runner.database.functions import Functions
 from rdq_runner.database.outage_grace import OutageGrace
+from rdq_runner.database.pools import Pools
 from rdq_runner.database.timers import Timers
 from rdq_runner.database.watchdog import AsyncConnection, Connection, Watch
 from rdq_runner.text.logs import LogThrottle, log
@@ -47,6 +50,9 @@ LEAST_CONNECT_SECONDS: Final = 2
 
 # How long a connection has to answer after another one was lost.
 CHECK_SECONDS: Final = 2.0
+
+# After how long without a first answer a new connection counts as queued by a pooler.
+QUEUED_SECONDS: Final = 0.25
 
 # A statement is prepared after it was sent this many times.
 PREPARE_AFTER: Final = 2
@@ -105,6 +111,7 @@ class Database:
             "fallback_application_name": application_name,
         }
         self.connector = Connector(dsn, defaults, tuning.refused_seconds)
+        self.pools = Pools()
         self.sessions_last = False
         """Whether the listener has found that a connection keeps its server session."""
         self.tuning = tuning
@@ -152,10 +159,12 @@ class Database:
         :raises psycopg.Error: the connection cannot be opened.
         """
         patience = patience or self.tuning.answer_seconds
-        with self.connector.connecting():
-            connection = Connection.connect(**_within(patience, self.connector.parameters()))
+        connection = self._open(patience)
         connection.watch = self._watch(patience)
         connection.isolation_level = conninfo.ISOLATION
+        if self.pools.have_idle:
+            with self._queued(connection):
+                connection.execute("select")
         return connection
 
     async def connect_async(self) -> AsyncConnection:
@@ -164,12 +173,53 @@ class Database:
         :raises psycopg.Error: the connection cannot be opened.
         """
         patience = self.tuning.answer_seconds
-        with self.connector.connecting():
-            parameters = await self.connector.parameters_async()
-            connection = await AsyncConnection.connect(**_within(patience, parameters))
+        connection = await self._open_async(patience)
         connection.watch = self._watch(patience)
         await connection.set_isolation_level(conninfo.ISOLATION)
+        if self.pools.have_idle:
+            with self._queued(connection):
+                await connection.execute("select")
         return connection
+
+    def _open(self, patience: float) -> Connection:
+        retries = itertools.count()
+        while True:
+            try:
+                with self.connector.connecting():
+                    return Connection.connect(**_within(patience, self.connector.parameters()))
+            except psycopg.OperationalError as error:
+                time.sleep(self.pools.give_way(error, next(retries)))
+
+    async def _open_async(self, patience: float) -> AsyncConnection:
+        retries = itertools.count()
+        while True:
+            try:
+                with self.connector.connecting():
+                    parameters = await self.connector.parameters_async()
+                    return await AsyncConnection.connect(**_within(patience, parameters))
+            except psycopg.OperationalError as error:
+                await asyncio.sleep(self.pools.give_way(error, next(retries)))
+
+    @contextmanager
+    def _queued(self, connection: Connection | AsyncConnection) -> Iterator[None]:
+        """Close the idle connections if the block, a new connection's first statement, has to wait.
+
+        A full pooler in session mode refuses nobody. It holds that statement until a client leaves.
+        """
+        timer = self._timers.after(QUEUED_SECONDS, self.pools.clear)
+        try:
+            yield
+        except BaseException:
+            connection.pgconn.finish()
+            raise
+        finally:
+            self._timers.cancel(timer)
+
+    def pause(self, failures: int) -> float:
+        """Return the seconds to wait after so many failures: exponential backoff with jitter."""
+        # The exponent is bounded because 2.0**1024 overflows.
+        longest = FIRST_PAUSE_SECONDS * 2.0 ** min(failures, 16)
+        return min(longest, self.tuning.longest_pause_seconds) * random.uniform(0.5, 1)
 
     def close(self) -> None:
         """Stop watching connections; the runner has ended."""
@@ -338,11 +388,8 @@ class Session:
 
     @property
     def pause(self) -> float:
-        """Seconds to wait before the next try: exponential backoff with jitter."""
-        # The exponent is bounded because 2.0**1024 overflows.
-        longest = FIRST_PAUSE_SECONDS * 2.0 ** min(self._failures, 16)
-        longest = min(longest, self._database.tuning.longest_pause_seconds)
-        return longest * random.uniform(0.5, 1)
+        """Seconds to wait before the next try."""
+        return self._database.pause(self._failures)
 
     def _connection_now(self) -> Connection:
         database, outages = self._database, self._outages

@@ -14,7 +14,6 @@ import os
 import threading
 import time
 import weakref
-from collections import deque
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -42,12 +41,9 @@ class SessionPool:
         self.pid = os.getpid()
         self.threads = ThreadPoolExecutor(MOST_SESSIONS, "rdq-checkpoint")
         """For coroutines, which may be using all threads of their loop's own executor."""
-        self._patience = database.tuning.checkpoint_seconds
-        self._idle = deque(
-            Session(database, "checkpoints", quiet=True) for _ in range(MOST_SESSIONS)
-        )
+        self._database = database
+        self._idle = database.pools.new(Session.close)
         self._free = threading.Semaphore(MOST_SESSIONS)
-        self._lock = threading.Lock()
         self.stopped = threading.Event()
         self._log_throttle = LogThrottle()
 
@@ -59,7 +55,8 @@ class SessionPool:
         :raises psycopg.Error: waiting would not help.
         :raises Cancelled: it has not helped, or the runner has stopped.
         """
-        until, pause = time.monotonic() + self._patience, 0.0
+        until = time.monotonic() + self._database.tuning.checkpoint_seconds
+        failures, pause = 0, 0.0
         while not self.stopped.wait(pause):
             try:
                 with self._session() as session:
@@ -67,7 +64,8 @@ class SessionPool:
             except psycopg.Error as error:
                 if not _may_pass(error):
                     raise
-                reason, pause = str(error).partition("\n")[0], session.pause
+                failures += 1
+                reason, pause = str(error).partition("\n")[0], self._database.pause(failures)
             if time.monotonic() >= until:
                 raise DatabaseUnavailable(f"rdq.{function} did not get through: {reason}")
             if self._log_throttle.allows(function):
@@ -77,20 +75,17 @@ class SessionPool:
 
     def stop(self) -> None:
         """End the waits, and close each session as soon as it is idle."""
-        with self._lock:
-            self.stopped.set()
-            for session in self._idle:
-                session.close()
+        self.stopped.set()
+        self._idle.stop()
         self.threads.shutdown(wait=False)
 
     @contextmanager
     def _session(self) -> Iterator[Session]:
         """Lend a session, and prefer a connected one: the server may admit no more."""
         with self._free:
-            with self._lock:
-                if self.stopped.is_set():  # no watchdog would limit the call
-                    raise Cancelled("the runner has stopped")
-                session = self._idle.pop()
+            if self.stopped.is_set():  # no watchdog would limit the call
+                raise Cancelled("the runner has stopped")
+            session = self._idle.take() or Session(self._database, "checkpoints", quiet=True)
             try:
                 yield session
             except BaseException as error:
@@ -98,13 +93,8 @@ class SessionPool:
                     session.close()  # as after gevent's Timeout, an answer may be outstanding
                 raise
             finally:
-                with self._lock:
-                    if self.stopped.is_set():
-                        session.close()
-                    if session.is_connected:
-                        self._idle.append(session)
-                    else:
-                        self._idle.appendleft(session)
+                if session.is_connected:
+                    self._idle.put(session)
 
 
 class DatabaseStore(Store):

@@ -64,7 +64,7 @@ class EventLoop:
 
     async def _close(self) -> None:
         await asyncio.gather(*self._tasks, return_exceptions=True)
-        await self.transactions.close()
+        self.transactions.stop()
 
 
 class OwnEventLoop(EventLoop):

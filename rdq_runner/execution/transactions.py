@@ -23,6 +23,7 @@ from psycopg.adapt import AdaptersMap
 from psycopg.pq import TransactionStatus
 
 from rdq_runner.database.functions import RESET, complete, complete_async
+from rdq_runner.database.pools import Pool
 from rdq_runner.database.sessions import Database
 from rdq_runner.database.watchdog import AsyncConnection, Connection, NoAnswer, shut
 from rdq_runner.execution.timeouts import Overdue, TimeLimits
@@ -72,12 +73,10 @@ class Transactions:
         self._database = database
         self._limits = limits
         self._overdue = overdue
-        self._most_idle = most_idle
+        self._idle: Pool[Connection] = database.pools.new(Connection.close, most_idle)
         self._lock = threading.Lock()
-        self._idle: list[Connection] = []
         self._running: dict[Connection, Lease] = {}
         self._ended: set[Connection] = set()
-        self._stopped = False
 
     def attempt(self, handler: Registration, lease: Lease, timeout: float | None) -> Outcome:
         """Run a handler, and commit or roll back its transaction."""
@@ -102,20 +101,14 @@ class Transactions:
 
     def stop(self) -> None:
         """End the open transactions, whose locks would delay the next attempts of the tasks."""
+        self._idle.stop()
         with self._lock:
-            self._stopped = True
             running = list(self._running.items())
-        self._close_idle()
         for connection, lease in running:
             self._end(connection, lease)
 
     def _take(self, lease: Lease) -> Connection:
-        while True:
-            with self._lock:
-                connection = self._idle.pop() if self._idle else None
-            if connection is None:
-                connection = self._database.connect()
-                break
+        while connection := self._idle.take():
             _limit_statements(connection)
             try:
                 connection.execute(RESET)
@@ -123,30 +116,21 @@ class Transactions:
             except psycopg.Error as error:
                 connection.close()
                 if isinstance(error, NoAnswer):  # each of the others could take as long
-                    self._close_idle()
+                    self._idle.clear()
+        else:
+            connection = self._database.connect()
         with self._lock:
             self._running[connection] = lease
         return connection
 
-    def _close_idle(self) -> None:
-        with self._lock:
-            idle, self._idle = self._idle, []
-        for connection in idle:
-            connection.close()
-
     def _give_back(self, connection: Connection) -> None:
         with self._lock:
             del self._running[connection]
-            keep = (
-                _is_reusable(connection)
-                and connection not in self._ended
-                and not self._stopped
-                and len(self._idle) < self._most_idle
-            )
+            keep = _is_reusable(connection) and connection not in self._ended
             self._ended.discard(connection)
-            if keep:
-                self._idle.append(connection)
-        if not keep:
+        if keep:
+            self._idle.put(connection)
+        else:
             connection.close()
 
     def _end(self, connection: Connection, lease: Lease) -> None:
@@ -172,7 +156,8 @@ class AsyncTransactions:
 
     def __init__(self, database: Database) -> None:
         self._database = database
-        self._idle: list[AsyncConnection] = []
+        # Not `close`, which needs the event loop: the one who waits for room may be blocking it.
+        self._idle: Pool[AsyncConnection] = database.pools.new(lambda idle: idle.pgconn.finish())
 
     async def take(self) -> AsyncConnection | Release:
         """Return a connection, or the outcome of the attempt if there is none."""
@@ -190,26 +175,24 @@ class AsyncTransactions:
         with _lent(connection):
             outcome = await _transact_async(connection, handler, lease)
         if _is_reusable(connection):
-            self._idle.append(connection)
+            self._idle.put(connection)
         else:
             await connection.close()
         return outcome
 
-    async def close(self) -> None:
+    def stop(self) -> None:
         """Close the idle connections."""
-        while self._idle:
-            await self._idle.pop().close()
+        self._idle.stop()
 
     async def _take(self) -> AsyncConnection:
-        while self._idle:
-            connection = self._idle.pop()
+        while connection := self._idle.take():
             _limit_statements(connection)
             try:
                 await connection.execute(RESET)
             except psycopg.Error as error:
                 await connection.close()
                 if isinstance(error, NoAnswer):
-                    await self.close()
+                    self._idle.clear()
             else:
                 return connection
         return await self._database.connect_async()

@@ -19,6 +19,10 @@ def end(steps):
         raise Snooze(0.01, "not\0ready")
 
 
+def save(task):
+    task.save_checkpoint(1)
+
+
 def count(task):
     steps = [*(task.checkpoint() or []), task.attempt_no]
     task.save_checkpoint(steps)
