@@ -26,6 +26,7 @@ from typing import Any, Final
 
 import psycopg
 
+from rdq_runner.database.lending import Lendable
 from rdq_runner.database.timers import Timers
 from rdq_runner.tuning import DEFAULTS
 
@@ -142,7 +143,7 @@ class _Wait:
                 self._shut()
 
 
-class Connection(psycopg.Connection[Any]):
+class Connection(Lendable, psycopg.Connection[Any]):
     """A connection with a time limit for answers, once `watch` is set."""
 
     watch: Watch | None = None
@@ -187,7 +188,7 @@ class Connection(psycopg.Connection[Any]):
         threading.Thread(target=cancel, name="rdq-cancel", daemon=True).start()
 
 
-class AsyncConnection(psycopg.AsyncConnection[Any]):
+class AsyncConnection(Lendable, psycopg.AsyncConnection[Any]):
     """A connection with a time limit for answers, once `watch` is set."""
 
     watch: Watch | None = None

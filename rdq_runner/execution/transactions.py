@@ -13,13 +13,11 @@ changes to psycopg's object.
 import asyncio
 import logging
 import threading
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
 import psycopg
-from psycopg.adapt import AdaptersMap
 from psycopg.pq import TransactionStatus
 
 from rdq_runner.database.functions import RESET, complete, complete_async
@@ -43,14 +41,6 @@ CANCEL_SECONDS: Final = 2.0
 TAKE_SECONDS: Final = 60.0
 
 _REASON_BYTES: Final = 1000
-
-# psycopg refuses to change autocommit and the mode of transactions inside one. It has no public way
-# to restore the last three of these; the tests notice a change.
-_CHANGEABLE: Final = (
-    *("row_factory", "cursor_factory", "server_cursor_factory"),
-    *("prepare_threshold", "prepared_max"),
-    *("_adapters", "_notice_handlers", "_notify_handlers"),
-)
 
 # psycopg refuses commit() and rollback() in a handler, but not the statements. The setting ends
 # with the transaction. That failure is permanent, because a retry could repeat committed writes.
@@ -94,7 +84,7 @@ class Transactions:
             self._overdue.add(lease)
 
         try:
-            with _lent(connection), self._limits.limit(lease, timeout, interrupt):
+            with connection.lent(), self._limits.limit(lease, timeout, interrupt):
                 return _transact(connection, handler, lease)
         finally:
             self._give_back(connection)
@@ -172,7 +162,7 @@ class AsyncTransactions:
     ) -> Outcome:
         """Run a handler, and commit or roll back its transaction."""
         _allow_long_statements(connection, lease)
-        with _lent(connection):
+        with connection.lent():
             outcome = await _transact_async(connection, handler, lease)
         if _is_reusable(connection):
             self._idle.put(connection)
@@ -261,20 +251,6 @@ async def _commit_async(
             outcome = _LOCKED
         raise psycopg.Rollback(transaction)
     return outcome
-
-
-@contextmanager
-def _lent(connection: Connection | AsyncConnection) -> Iterator[None]:
-    """Undo what a handler changes in psycopg's object."""
-    before = {name: getattr(connection, name) for name in _CHANGEABLE}
-    connection._adapters = AdaptersMap(connection.adapters)
-    connection._notice_handlers = connection._notice_handlers.copy()
-    connection._notify_handlers = connection._notify_handlers.copy()
-    try:
-        yield
-    finally:
-        for name, value in before.items():
-            setattr(connection, name, value)
 
 
 def _can_answer(connection: psycopg.BaseConnection[Any]) -> bool:

@@ -211,6 +211,27 @@ def test_a_handler_gets_the_connection_as_the_first_one_got_it(
     assert (len(seen), len(set(seen)), len(heard)) == (3, 1, 3)
 
 
+def test_the_adapters_and_callbacks_of_a_handler_work_for_it_alone(
+    queue: Queue, start: Start
+) -> None:
+    seen: list[object] = []
+    heard: list[object] = []
+
+    def act(task: Task, connection: psycopg.Connection[Any]) -> None:
+        seen.append(connection.execute("select 1").fetchone())
+        connection.adapters.register_loader("int4", TextLoader)
+        seen.append(connection.execute("select 1").fetchone())
+        connection.add_notice_handler(print)
+        connection.remove_notice_handler(print)
+        connection.add_notify_handler(heard.append)
+        connection.execute("listen mine; notify mine")
+
+    start(handlers=registered(act, transactional=True), concurrency=1)
+    queue.wait_for("SUCCEEDED", *[queue.submit("act") for _ in range(2)])
+    wait_until(lambda: len(heard) >= 2)
+    assert (seen, len(heard)) == ([(1,), ("1",)] * 2, 2)
+
+
 @pytest.mark.parametrize("is_async", [False, True])
 def test_transactions_continue_after_the_idle_connections_are_lost(
     queue: Queue, start: Start, is_async: bool
