@@ -27,6 +27,7 @@ from typing import Any, Final
 import psycopg
 
 from rdq_runner.database.lending import Lendable
+from rdq_runner.database.session_end import SessionEnd
 from rdq_runner.database.timers import Timers
 from rdq_runner.tuning import DEFAULTS
 
@@ -151,6 +152,7 @@ class Connection(Lendable, psycopg.Connection[Any]):
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         self._doubt = Doubt(self)
+        self.session_end = SessionEnd(self)
 
     def wait(self, *args: Any, **kwargs: Any) -> Any:
         """Wait for the server.
@@ -158,7 +160,11 @@ class Connection(Lendable, psycopg.Connection[Any]):
         :raises NoAnswer: the server did not answer within the time limit.
         :raises psycopg.OperationalError: a commit may not have reached the standby.
         """
-        result = self._wait_in_time(*args, **kwargs)
+        try:
+            result = self._wait_in_time(*args, **kwargs)
+        except psycopg.Error as error:
+            self.session_end.note(error)
+            raise
         self._doubt.check()
         return result
 
@@ -196,6 +202,7 @@ class AsyncConnection(Lendable, psycopg.AsyncConnection[Any]):
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         self._doubt = Doubt(self)
+        self.session_end = SessionEnd(self)
 
     async def wait(self, *args: Any, **kwargs: Any) -> Any:
         """Wait for the server.
@@ -203,7 +210,11 @@ class AsyncConnection(Lendable, psycopg.AsyncConnection[Any]):
         :raises NoAnswer: the server did not answer within the time limit.
         :raises psycopg.OperationalError: a commit may not have reached the standby.
         """
-        result = await self._wait_in_time(*args, **kwargs)
+        try:
+            result = await self._wait_in_time(*args, **kwargs)
+        except psycopg.Error as error:
+            self.session_end.note(error)
+            raise
         self._doubt.check()
         return result
 

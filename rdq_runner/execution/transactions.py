@@ -13,7 +13,8 @@ changes to psycopg's object.
 import asyncio
 import logging
 import threading
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Any, Final
 
@@ -188,27 +189,29 @@ class AsyncTransactions:
         return await self._database.connect_async()
 
 
-def _transact(connection: psycopg.Connection[Any], handler: Registration, lease: Lease) -> Outcome:
+def _transact(connection: Connection, handler: Registration, lease: Lease) -> Outcome:
     ended: Outcome | None = None
     try:
         with hooks.enter(handler.hooks, lease.task):
-            ended = _commit(connection, handler, lease)
+            with _naming_the_end(connection):
+                ended = _commit(connection, handler, lease)
             lease.is_committed = isinstance(ended, Committed)
     except BaseException as error:
-        return _failed(error, handler, lease, ended)
+        return _failed(error, connection.session_end.error, handler, lease, ended)
     return ended
 
 
 async def _transact_async(
-    connection: psycopg.AsyncConnection[Any], handler: Registration, lease: Lease
+    connection: AsyncConnection, handler: Registration, lease: Lease
 ) -> Outcome:
     ended: Outcome | None = None
     try:
         async with await hooks.enter_async(handler.hooks, lease.task):
-            ended = await _commit_async(connection, handler, lease)
+            with _naming_the_end(connection):
+                ended = await _commit_async(connection, handler, lease)
             lease.is_committed = isinstance(ended, Committed)
     except BaseException as error:
-        return _failed(error, handler, lease, ended)
+        return _failed(error, connection.session_end.error, handler, lease, ended)
     return ended
 
 
@@ -253,6 +256,23 @@ async def _commit_async(
     return outcome
 
 
+@contextmanager
+def _naming_the_end(connection: Connection | AsyncConnection) -> Iterator[None]:
+    """Raise the error with which the server has ended the session, instead of its consequence."""
+    try:
+        yield
+    except Exception as error:
+        if (reason := connection.session_end.error) and _only_finds_it_lost(error):
+            raise reason  # noqa: B904 (the error is its consequence, and not its cause)
+        raise
+
+
+def _only_finds_it_lost(error: BaseException) -> bool:
+    kind = type(_unwrapped(error))
+    is_invalidated = (kind.__module__, kind.__name__) == ("sqlalchemy.exc", "PendingRollbackError")
+    return kind is psycopg.OperationalError or is_invalidated
+
+
 def _can_answer(connection: psycopg.BaseConnection[Any]) -> bool:
     return connection.info.transaction_status in (TransactionStatus.IDLE, TransactionStatus.INTRANS)
 
@@ -289,10 +309,16 @@ def _is_reusable(connection: psycopg.Connection[Any] | psycopg.AsyncConnection[A
 
 
 def _failed(
-    error: BaseException, handler: Registration, lease: Lease, ended: Outcome | None
+    error: BaseException,
+    session_end: psycopg.Error | None,
+    handler: Registration,
+    lease: Lease,
+    ended: Outcome | None,
 ) -> Outcome:
     """Return the outcome of an attempt that raised an exception.
 
+    :param session_end: the error with which the server has ended the session, if it has. Not each
+        is an `OperationalError`: those of timeouts are an `InternalError`.
     :param ended: how the transaction had ended before, which a hook can no longer change.
     """
     if ended is not None:
@@ -303,12 +329,14 @@ def _failed(
     # A lost connection is TRANSIENT, because its transaction was rolled back. There is one
     # exception: the commit succeeded and only its answer was lost. Then the task is completed, and
     # this report is stale.
-    if isinstance(outcome, Failure) and outcome.error_class is None and _is_operational(error):
+    original = _unwrapped(error)
+    is_lost = original is session_end or issubclass(type(original), psycopg.OperationalError)
+    if isinstance(outcome, Failure) and outcome.error_class is None and is_lost:
         return replace(outcome, error_class="TRANSIENT")
     return outcome
 
 
-def _is_operational(error: BaseException) -> bool:
-    """Whether this is psycopg's OperationalError, by itself or as SQLAlchemy wraps it."""
-    original = error.__cause__ if type(error).__module__ == "sqlalchemy.exc" else error
-    return issubclass(type(original), psycopg.OperationalError)
+def _unwrapped(error: BaseException) -> BaseException:
+    """Return the driver's error if SQLAlchemy has wrapped one, and otherwise the error itself."""
+    cause = error.__cause__ if type(error).__module__ == "sqlalchemy.exc" else None
+    return error if cause is None else cause
