@@ -36,6 +36,21 @@ for (const [statements, status, booked] of [
   });
 }
 
+test("the history says why the server has ended the session of a handler", async () => {
+  const type = await newType();
+  const { id } = await rdq.submit(type, 0);
+  const worker = newWorker().handleInTransaction(type, pool, async (_task, _context, client) => {
+    const closed = new Promise((resolve) => client.once("end", resolve));
+    await client.query("set local idle_in_transaction_session_timeout = 1");
+    await closed;
+  });
+  await worker.runUntilIdle();
+  const history = "select message, rdq._is_outage_message(message) from rdq.history($1::uuid)";
+  const [[message, isOutage] = []] = await rows(history, id);
+  assert.match(String(message), /idle-in-transaction timeout/);
+  assert.equal(isOutage, true);
+});
+
 test("neither the wait for a connection nor a read-only one spends an attempt", async (t) => {
   const [type, small] = [await newType(), new pg.Pool({ max: 1 })];
   const { id } = await rdq.submit(type, 0);

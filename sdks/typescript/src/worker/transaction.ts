@@ -12,6 +12,7 @@ const BEGIN = "begin isolation level read committed; set local rdq.handling = 'o
 const IS_OURS = "select (current_setting('rdq.handling', true) is not distinct from 'on')::text";
 const CONTROL =
   /^\s*(?:(begin|start)|(commit|end)|rollback|abort)(?:\s+(?:work|transaction))?(?:[\s,]+(?:isolation|level|serializable|repeatable|read|committed|uncommitted|only|write|not|deferrable))*[\s;]*$/i;
+const NOT_QUERYABLE = "Client has encountered a connection error and is not queryable";
 const MOST_READ_ONLY = 20;
 const CANCEL_PATIENCE_MS = 2000;
 
@@ -37,6 +38,10 @@ export async function inTransaction(
       .catch(ignore)
       .then(() => client.release(true));
   };
+  // If the server ends the session between two statements, pg says why only in this event.
+  let lostBy: Error | undefined;
+  const hear = (error: Error) => (lostBy ??= error);
+  client.on("error", hear);
   signal.addEventListener("abort", drop);
   try {
     signal.throwIfAborted();
@@ -54,8 +59,12 @@ export async function inTransaction(
     await client.query("commit");
   } catch (error) {
     await (dropped ?? client.query("rollback").catch(drop));
+    // The message keeps its end, by which the database knows a lost connection.
+    if (lostBy && error instanceof Error && error.message === NOT_QUERYABLE)
+      error.message = `${lostBy.message}: ${NOT_QUERYABLE}`;
     throw error;
   } finally {
+    client.off("error", hear);
     signal.removeEventListener("abort", drop);
     if (dropped) await dropped;
     else client.off("error", ignore).release();

@@ -150,6 +150,19 @@ class OutageTest extends DatabaseTest {
   }
 
   @Test
+  void theHistorySaysWhyTheServerHasEndedTheSessionOfAHandler() throws InterruptedException {
+    UUID id = submit(1);
+    worker().handleInTransaction(charge, (task, context, connection) -> {
+      int pid = connection.unwrap(PGConnection.class).getBackendPID();
+      connection.createStatement().execute("set local idle_in_transaction_session_timeout = 1");
+      waitUntil(() -> db.queryForList("select from pg_stat_activity where pid = ?", pid).isEmpty());
+    }).build().runUntilIdle();
+    assertEquals(Optional.of("FATAL: terminating connection due to idle-in-transaction timeout"), firstAttempt(id).message());
+    String isOutage = "select rdq._blames_destination(a, q) from rdq.attempt a, rdq.queue q where a.task_id = ? and q.queue = ?";
+    assertEquals(true, db.queryForObject(isOutage, Boolean.class, id, queue));
+  }
+
+  @Test
   void aResultOutlastsAnOutageThatIsLongerThanItsLease() throws Exception {
     UUID id = submit(1);
     try (Worker worker = Worker.builder(unreliable, CODEC).handle(charge, (task, context) -> {

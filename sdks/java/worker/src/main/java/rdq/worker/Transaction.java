@@ -11,6 +11,7 @@ import org.postgresql.core.BaseConnection;
 import org.slf4j.LoggerFactory;
 import rdq.PermanentException;
 import rdq.Rdq;
+import rdq.RdqException;
 import rdq.internal.Borrowed;
 import rdq.internal.Failure;
 import rdq.internal.Sql;
@@ -23,6 +24,8 @@ final class Transaction {
    */
   private static final String BEGIN =
       "set transaction isolation level read committed; set local rdq.handling = 'on'; show transaction_read_only";
+  /** The SQLSTATEs of a transaction's timeouts, and of an operator's intervention. */
+  private static final String SESSION_ENDED = "25P0[34]|57P..";
   private static final int BEGIN_MILLIS = 30_000;
   private static final int MOST_READ_ONLY = 20;
 
@@ -30,6 +33,7 @@ final class Transaction {
   private Connection open;
   private boolean begun;
   private boolean rolledBack;
+  private SQLException sessionEnd;
 
   Transaction(Attempt attempt) {
     this.attempt = attempt;
@@ -83,6 +87,10 @@ final class Transaction {
       if (rolledBack || hasEnded(connection)) {
         throw ended(null);
       }
+      if (sessionEnd != null) {
+        // The SQLSTATE of a lost connection tells the database that this is an outage, and no bug.
+        throw new RdqException(new SQLException("the server has ended the session", "08003", sessionEnd));
+      }
       attempt.complete(connection);
     } finally {
       setOpen(null);
@@ -123,11 +131,14 @@ final class Transaction {
     }
   }
 
-  private static boolean hasEnded(Connection connection) {
+  private boolean hasEnded(Connection connection) {
     try {
       return !"on".equals(Sql.execute(connection, "select current_setting('rdq.handling', true)"));
     } catch (SQLException e) {
-      // The transaction has failed, and so will its completion.
+      // The transaction has failed, and so will its completion. But only this statement hears why a session has ended.
+      if (String.valueOf(e.getSQLState()).matches(SESSION_ENDED)) {
+        sessionEnd = e;
+      }
       return false;
     }
   }
