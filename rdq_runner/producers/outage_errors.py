@@ -60,6 +60,12 @@ def is_pool_timeout(error: BaseException) -> bool:
     return is_instance(error, *_NONE_FREE_IN_PSYCOPG, *others)
 
 
+def is_closed_pool(error: BaseException) -> bool:
+    """Whether the application has closed its asynchronous pool."""
+    is_of_asyncpg = is_instance(error, "asyncpg.InterfaceError") and "pool is clos" in str(error)
+    return is_of_asyncpg or is_instance(error, "psycopg_pool.PoolClosed")
+
+
 def _of_driver(error: BaseException) -> BaseException:
     while error.__cause__ and type(error).__module__.startswith("sqlalchemy."):
         error = error.__cause__

@@ -38,6 +38,8 @@ PAUSE_SECONDS: Final = 0.2
 """The least time between two repeated tries on one database."""
 HUNG_SECONDS: Final = 1.0
 """In an outage, a try that takes longer than this counts as hanging."""
+_CROWD: Final = 500
+"""If more calls than this wait in the background, each pauses longer, to spare the event loop."""
 
 
 @dataclass
@@ -52,13 +54,13 @@ class _Database:
     was_refusal_slow: bool = False
     has_committed: bool = False
 
-    def deadline(self, now: float, patience: float) -> float:
-        """Return when the patience is used up; infinity if there is no outage."""
+    def outage_began(self, now: float, longest_try: float) -> float:
+        """Return when the outage began; infinity if there is none."""
         if now - self.refused_at >= RENEWAL_SECONDS:
             self.away_since = math.inf
         # A driver without a timeout may hang for minutes before it reports a refusal.
         oldest = next(iter(self.tries.values()), now)
-        return min(self.away_since, oldest if now - oldest > patience else math.inf) + patience
+        return min(self.away_since, oldest if now - oldest > longest_try else math.inf)
 
     def admits(self, now: float, is_repeat: bool) -> bool:
         """Whether another try may begin during an outage."""
@@ -99,14 +101,15 @@ def _process() -> _Process:
     return _processes.get(os.getpid()) or _processes.setdefault(os.getpid(), _Process())
 
 
-def _key(source: object) -> Hashable:
+def source_key(source: object) -> Hashable:
+    """Return what the sources that share an outage have in common."""
     return database_of(source) or getter_key(source)
 
 
 def note_commit(source: object) -> None:
     """End the outage of a database, if it has one."""
     if (process := _process()).databases:
-        key = _key(source)
+        key = source_key(source)
         with process.lock:
             if database := process.databases.pop(key, None):
                 database.has_committed = True
@@ -121,10 +124,19 @@ class FailedCall:
 
     :param patience: seconds, in place of `PATIENCE_SECONDS`.
     :param is_cancelled: the call's caller was cancelled, so its work may be half done.
+    :param on_outage: lets the caller go on, if the database is away or a try there hangs; or
+        raises to end the call. Such a call holds up nobody, so its patience counts from its start.
     """
 
-    def __init__(self, patience: float | None = None, *, is_cancelled: bool = False) -> None:
+    def __init__(
+        self,
+        patience: float | None = None,
+        *,
+        is_cancelled: bool = False,
+        on_outage: Callable[[], None] | None = None,
+    ) -> None:
         self.is_cancelled = is_cancelled
+        self._on_outage = on_outage
         self.may_repeat = True
         """Cleared if the transaction turns out to be the caller's, whose other work is lost too."""
         self.is_connected = False
@@ -136,6 +148,7 @@ class FailedCall:
         self.is_in_outage = False
         """Whether the database was known to be away when the current try began."""
         self._asked_at = self._began_at = time.monotonic()
+        self._counts_from = self._asked_at if on_outage else -math.inf
         self._first_reading = time.perf_counter()
         self._deadline = math.inf
         self._database = _Database()
@@ -161,11 +174,13 @@ class FailedCall:
         async def keep_trying() -> R:
             while True:
                 while not self._begin(key):
-                    await asyncio.sleep(_pause())
+                    await asyncio.sleep(_pause() * max(1, len(_storing) / _CROWD))
                 with self._trying(source, key):
                     return await commit()
 
         key = self._turn_to(source)
+        if asyncio.current_task() in _storing:
+            return await keep_trying()
         # The first try is made here. A function may return the session of the current asyncio task,
         # and the submit on a connection string must reach its thread before the event loop ends.
         if (isinstance(source, str) or not database_of(source)) and self._begin(key):
@@ -176,8 +191,7 @@ class FailedCall:
             except asyncio.CancelledError:
                 if not self.may_repeat:
                     _log_lost(asyncio.CancelledError())
-                elif self._database is database and asyncio.current_task() not in _storing:
-                    # No inner call has taken over, and it is not the event loop that is ending.
+                elif self._database is database:  # no inner call has taken over
                     in_background(keep_trying()).add_done_callback(_log_if_lost)
                 raise
         return await _shielded(keep_trying())
@@ -186,7 +200,7 @@ class FailedCall:
         with _process().lock:
             self._database.tries.pop(self, None)
         self._database, self._error = _Database(), None
-        return _key(source)
+        return source_key(source)
 
     def _begin(self, key: Hashable) -> bool:
         """Begin a try if it is this call's turn. Raise if it has waited long enough."""
@@ -194,7 +208,11 @@ class FailedCall:
             now, is_repeat = time.monotonic(), self._error is not None
             is_back = self._database.has_committed
             self._database = database = process.database(key, now)
-            deadline = min(self._deadline, database.deadline(now, self._patience))
+            if self._on_outage and database.outage_began(now, HUNG_SECONDS) < math.inf:
+                self._on_outage()
+                self._on_outage = None
+            began = database.outage_began(now, max(self._patience, HUNG_SECONDS))
+            deadline = self._deadline_after(began)
             if is_back or deadline == math.inf or database.admits(now, is_repeat):
                 database.tries[self] = self._began_at = now
                 database.repeated_at = now if is_repeat else database.repeated_at
@@ -247,9 +265,12 @@ class FailedCall:
             database.away_since = min(database.away_since, since)
             database.refused_at = now
             database.was_refusal_slow = now - self._began_at >= HUNG_SECONDS
-            # Others' commits do not extend this, or a call that alone is refused would never end.
-            self._deadline = min(self._deadline, database.away_since + self._patience)
+            self._deadline = self._deadline_after(database.away_since)
             return now < self._deadline
+
+    def _deadline_after(self, outage_began: float) -> float:
+        # Others' commits do not extend it, or a call that alone is refused would never end.
+        return min(self._deadline, max(outage_began, self._counts_from) + self._patience)
 
 
 def _pause() -> float:

@@ -18,9 +18,9 @@ import os
 import threading
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 import psycopg
 from psycopg.pq import TransactionStatus
@@ -87,13 +87,7 @@ class OwnConnection:
         self, work: Callable[[Connection], R], call: FailedCall | None = None
     ) -> R:
         """Do the same as `commit` in a thread, which goes on if the caller is cancelled."""
-        try:
-            done = self._threads.submit(self._commit, work, call, time.monotonic())
-        except RuntimeError:
-            if threading.main_thread().is_alive():
-                raise
-            # Executors end with the main thread, but its process may not.
-            return self.commit(work, call)
+        done = self._threads.submit(self._commit, work, call, time.monotonic())
         return await asyncio.shield(asyncio.wrap_future(done))
 
     def close(self) -> None:
@@ -191,10 +185,25 @@ class OwnConnection:
         return connection
 
 
+class LastingExecutor(ThreadPoolExecutor):
+    """Executors end with the main thread, but its process may not. This one then calls directly."""
+
+    def submit(self, function: Callable[..., R], /, *args: Any, **kwargs: Any) -> Future[R]:
+        """Return the future of a call."""
+        try:
+            return super().submit(function, *args, **kwargs)
+        except RuntimeError as error:
+            if "cannot schedule" not in str(error):
+                raise
+        done: Future[R] = Future()
+        done.set_result(function(*args, **kwargs))
+        return done
+
+
 def _new_threads() -> ThreadPoolExecutor:
     # Not the loop's own executor, whose threads may all be waiting for the partner. Each database
     # has one, so that a database that hangs does not hold up the others.
-    return ThreadPoolExecutor(MOST_CONNECTIONS, "rdq-submit")
+    return LastingExecutor(MOST_CONNECTIONS, "rdq-submit")
 
 
 @atexit.register

@@ -9,7 +9,7 @@ refuses a task, the SQLSTATE begins with RD, and the message says what to do.
 import dataclasses
 import json
 from base64 import b64encode
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from difflib import get_close_matches
@@ -206,6 +206,8 @@ class Submission:
 
     patience: float | None = None
     """Seconds for which a task with an error waits in an outage, if not the usual 30."""
+    on_outage: Callable[[], None] | None = None
+    """As for `FailedCall`."""
     _pool_seconds: float | None = None
 
     def __init__(self, queue: str, handler: str, payload: Payload, options: TaskOptions) -> None:
@@ -248,7 +250,8 @@ class Submission:
         error = json.loads(parameters["error"])
         error.pop("unless_running", None)
         again = {**parameters, "error": _written(error)}
-        call = FailedCall(self.patience, is_cancelled=error.get("class") == "CANCELLED")
+        is_cancelled = error.get("class") == "CANCELLED"
+        call = FailedCall(self.patience, is_cancelled=is_cancelled, on_outage=self.on_outage)
         return Statement(SUBMIT, parameters, self._pool_seconds, call, again)
 
 
