@@ -23,7 +23,7 @@ from rdq_runner.producers.connections import async_sender, sender
 from rdq_runner.producers.functions import Calls, FunctionDecorator
 from rdq_runner.producers.guarded_work import check_route
 from rdq_runner.producers.methods import Producer, QueuedHandler, without_queue
-from rdq_runner.producers.submit import Payload
+from rdq_runner.producers.submit import Payload, patience_of
 from rdq_runner.tasks.arguments import TypedArguments, signature_of
 from rdq_runner.tasks.attempt_context import KeepContext
 from rdq_runner.tasks.attempts import failure_of
@@ -273,7 +273,13 @@ class Handlers(Mapping[str, Handler]):
         return register
 
     def function(
-        self, name: str, *, queue: str, connection: object, **options: Unpack[_FunctionOptions]
+        self,
+        name: str,
+        *,
+        queue: str,
+        connection: object,
+        wait_for_database: float | timedelta | None = None,
+        **options: Unpack[_FunctionOptions],
     ) -> FunctionDecorator:
         """Make a function, plain or async, its own handler and guard: a `GuardedFunction`.
 
@@ -285,6 +291,7 @@ class Handlers(Mapping[str, Handler]):
         :param connection: where a failed call is stored, as for `guard`, or for `guard_async` if
             the function is async. Usually that is a connection string. A successful call does not
             use it.
+        :param wait_for_database: how long a failed call waits in an outage, as in `TaskOptions`.
         :param options: as for `handler`. `errors`, `http_errors` and `version` count for the first
             call too. `timeout`, `concurrency`, `isolation` and `memory_limit` apply only in a
             runner, as hooks do.
@@ -293,6 +300,7 @@ class Handlers(Mapping[str, Handler]):
         :raises ValueError: as for `handler`.
         """
         check_route(queue, name)
+        patience = patience_of(wait_for_database)
         for option in options.keys() - _FunctionOptions.__optional_keys__:
             raise TypeError(f"function {name!r} has no option {option!r}")
 
@@ -314,7 +322,7 @@ class Handlers(Mapping[str, Handler]):
                 name,
                 connection,
                 describe=lambda error: failure_of(error, self.registration(name)),
-                options={"handler_version": options.get("version")},
+                options={"handler_version": options.get("version"), "wait_for_database": patience},
             )
             guarded = calls.guarded()
             self.handler(name, **options)(calls.handler(guarded))

@@ -129,6 +129,7 @@ class Request(request.Request):  # type: ignore[misc]
         expires = self.expires and self.expires.isoformat()
         options = TaskOptions(
             task_id=new_id(),
+            wait_for_database=PATIENCE_SECONDS,
             content_type=content_type,
             headers={"celery_id": self.id, "routing_key": self.delivery_info["routing_key"] or ""},
             # The class makes it a dead letter at once: Celery has made its retries.
@@ -140,9 +141,7 @@ class Request(request.Request):  # type: ignore[misc]
                 "gave_up": raised and {**raised, "expires": expires},
             },
         )
-        letter = Submission(queue_of(self.app), _handler(self.type), payload, options)
-        letter.patience = PATIENCE_SECONDS
-        return letter
+        return Submission(queue_of(self.app), _handler(self.type), payload, options)
 
 
 class Task(celery.Task):  # type: ignore[misc]

@@ -14,7 +14,7 @@ from rdq_runner.producers.call_ids import Calling, new_id
 from rdq_runner.producers.guard import submit_failed, submit_failed_async
 from rdq_runner.producers.guarded_work import GuardedWork
 from rdq_runner.producers.handed import Handed, in_place_of_result
-from rdq_runner.producers.submit import JSON, TaskOptions, check_names, with_unset
+from rdq_runner.producers.submit import JSON, TaskOptions, check_names, patience_of, with_unset
 from rdq_runner.tasks.arguments import TypedArguments
 from rdq_runner.tasks.calls import not_run, unless_snooze
 from rdq_runner.tasks.outcomes import Failure
@@ -154,6 +154,7 @@ class Calls:
     def using(self, **options: Unpack[TaskOptions]) -> Any:
         """See `GuardedFunction.using`."""
         check_names(options, TaskOptions)
+        patience_of(options.get("wait_for_database"))
         given: Any = {name: value for name, value in options.items() if value is not None}
         return replace(self, options=self.options | given).guarded()
 

@@ -17,6 +17,7 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass
+from datetime import timedelta
 from functools import wraps
 from typing import Any, Final, ParamSpec, TypeVar, Unpack, cast
 
@@ -24,7 +25,7 @@ from rdq_runner.producers.connections import async_sender, sender
 from rdq_runner.producers.guarded_work import GuardedWork, check_route
 from rdq_runner.producers.handed import Handed, in_place_of_result
 from rdq_runner.producers.outage_errors import is_pool_timeout
-from rdq_runner.producers.submit import NewCall, Payload, TaskOptions, check_names
+from rdq_runner.producers.submit import NewCall, Payload, TaskOptions, check_names, patience_of
 from rdq_runner.tasks.calls import unless_snooze
 from rdq_runner.tasks.http_errors import with_responses
 from rdq_runner.tasks.outcomes import UNSENT, ErrorClass, Failure, describe, snooze_in, strictest
@@ -76,7 +77,7 @@ def guard(
         open transaction. With a connection string or a pool, it is committed at once. Do not give
         a pool whose connections the callers hold. A guard waits as long as the pool allows, and 30
         seconds for one of asyncpg. Where rdq commits, it also waits through the first 30 seconds in
-        which the database is down or read-only.
+        which the database is down or read-only, or as long as the option `wait_for_database` says.
     :param payload: the payload of the task; it is encoded before the block can change it.
     :param reraise: raise the exception of the block again after the task was submitted.
     :param http_errors: as for a handler, let an HTTP error's status decide its class, obey its
@@ -136,6 +137,7 @@ def guarded(
     delay: float = 0.1,
     reraise: bool = False,
     http_errors: bool = False,
+    wait_for_database: float | timedelta | None = None,
 ) -> Callable[[Callable[P, R]], Callable[P, R | Handed]]:
     """Decorate a function: call it a few times, and if it still fails, submit a task::
 
@@ -166,13 +168,15 @@ def guarded(
         `Handed`.
     :param http_errors: as for `guard`. After such an error the task is submitted without further
         calls, because the service may have asked to wait.
-    :raises ValueError: if `attempts` or `delay` is out of range, or a name is invalid.
+    :param wait_for_database: as in `TaskOptions`, for the calls for which `task` gives none.
+    :raises ValueError: if `attempts`, `delay` or the wait is out of range, or a name is invalid.
     :raises Exception: if the task could not be submitted. The exception of the function is its
         ``__context__``.
     """
     sender(connection)  # refuses a wrong one before anything has failed
     check_route(queue, handler)
     _Retries(attempts, delay)
+    patience = patience_of(wait_for_database)
 
     def decorate(function: Callable[P, R]) -> Callable[P, R | Handed]:
         if inspect.iscoroutinefunction(function):
@@ -180,7 +184,7 @@ def guarded(
 
         @wraps(function)
         def call(*args: P.args, **kwargs: P.kwargs) -> R | Handed:
-            submission = _submission(queue, handler, task(*args, **kwargs))
+            submission = _submission(queue, handler, task(*args, **kwargs), patience)
             retries = _Retries(attempts, delay)
             failure: Failure | None = None
             while True:
@@ -213,11 +217,13 @@ def guarded_async(
     delay: float = 0.1,
     reraise: bool = False,
     http_errors: bool = False,
+    wait_for_database: float | timedelta | None = None,
 ) -> Callable[[Callable[P, Awaitable[R]]], Callable[P, Coroutine[Any, Any, R | Handed]]]:
     """Decorate a coroutine function like `guarded`, with an asynchronous connection."""
     async_sender(connection)
     check_route(queue, handler)
     _Retries(attempts, delay)
+    patience = patience_of(wait_for_database)
 
     def decorate(
         function: Callable[P, Awaitable[R]],
@@ -227,7 +233,7 @@ def guarded_async(
 
         @wraps(function)
         async def call(*args: P.args, **kwargs: P.kwargs) -> R | Handed:
-            submission = _submission(queue, handler, task(*args, **kwargs))
+            submission = _submission(queue, handler, task(*args, **kwargs), patience)
             retries = _Retries(attempts, delay)
             failure: Failure | None = None
             while True:
@@ -292,9 +298,11 @@ def _described(error: Exception, http_errors: bool) -> Failure:
     return with_responses(failure, error, {}, {}) if http_errors else failure
 
 
-def _submission(queue: str, handler: str, call: NewCall) -> GuardedWork:
+def _submission(queue: str, handler: str, call: NewCall, patience: float | None) -> GuardedWork:
     check_names(call, NewCall)
     options = {name: value for name, value in call.items() if name != "payload"}
+    if options.get("wait_for_database") is None:
+        options["wait_for_database"] = patience
     return GuardedWork(queue, handler, call["payload"], cast(TaskOptions, options))
 
 

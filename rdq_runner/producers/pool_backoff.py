@@ -10,7 +10,7 @@ failed call just waits for the pool.
 from contextlib import suppress
 from typing import Any
 
-from rdq_runner.database.sessions import CONNECT_SECONDS
+from rdq_runner.database.sessions import CONNECT_SECONDS, LEAST_CONNECT_SECONDS
 from rdq_runner.producers.libraries import discard, is_instance
 from rdq_runner.producers.outages import FailedCall
 
@@ -23,7 +23,7 @@ def end_backoff(source: object, call: FailedCall) -> None:
     pool: Any = getattr(source, "__self__", None)
     with suppress(AttributeError, TypeError):
         if is_instance(pool, "psycopg_pool.ConnectionPool") and _is_stalled(pool, call):
-            discard(pool._connect(timeout=min(call.seconds_left, CONNECT_SECONDS)))
+            discard(pool._connect(timeout=_connect_seconds(call)))
             with pool._sched._lock:
                 _run_now(pool._sched)
 
@@ -33,9 +33,14 @@ async def end_backoff_async(source: object, call: FailedCall) -> None:
     pool: Any = getattr(source, "__self__", None)
     with suppress(AttributeError, TypeError):
         if is_instance(pool, "psycopg_pool.AsyncConnectionPool") and _is_stalled(pool, call):
-            discard(await pool._connect(timeout=min(call.seconds_left, CONNECT_SECONDS)))
+            discard(await pool._connect(timeout=_connect_seconds(call)))
             async with pool._sched._lock:
                 _run_now(pool._sched)
+
+
+def _connect_seconds(call: FailedCall) -> float:
+    # For the pool, 0 would mean no limit.
+    return min(max(call.seconds_left, LEAST_CONNECT_SECONDS), CONNECT_SECONDS)
 
 
 def _is_stalled(pool: Any, call: FailedCall) -> bool:

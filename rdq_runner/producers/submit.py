@@ -8,6 +8,7 @@ refuses a task, the SQLSTATE begins with RD, and the message says what to do.
 
 import dataclasses
 import json
+import math
 from base64 import b64encode
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import UTC, date, datetime, time, timedelta
@@ -76,6 +77,8 @@ class TaskOptions(TypedDict, total=False):
     - `content_type`: overrides the type that follows from the payload.
     - `lane`: a name such as a tenant or a destination. Tasks of one lane share its limits, its
       circuit breaker and its order.
+    - `wait_for_database`: how long a failed call waits for a database that is away, from the start
+      of the outage, in seconds or as a timedelta. The default is 30 seconds, and 0 tries once.
 
     An integer or a UUID is taken as its text in `lane`, `dedupe_key`, `handler_version` and the
     values of `headers`.
@@ -92,6 +95,7 @@ class TaskOptions(TypedDict, total=False):
     task_id: UUID | str | None
     content_type: str | None
     lane: Name | None
+    wait_for_database: float | timedelta | None
 
 
 class NewCall(TaskOptions):
@@ -135,7 +139,8 @@ def submit(
     for its turn and no other has succeeded for that long.
 
     A task with an `error` is a failed call. If rdq commits it, it waits through the first 30
-    seconds in which the database is down or read-only. Other submits try once.
+    seconds in which the database is down or read-only, or as long as `wait_for_database` says.
+    Other submits try once.
 
     The SQLSTATE of an error is ``error.sqlstate`` in psycopg and asyncpg, and ``error.pgcode`` in
     psycopg2. SQLAlchemy has the driver's error in ``error.orig``, and Django in
@@ -172,7 +177,13 @@ async def submit_async(
     return await Submission(queue, handler, payload, options).send_async(connection)
 
 
-def submit_many(connection: object, queue: str, tasks: Iterable[NewTask]) -> list[UUID]:
+def submit_many(
+    connection: object,
+    queue: str,
+    tasks: Iterable[NewTask],
+    *,
+    wait_for_database: float | timedelta | None = None,
+) -> list[UUID]:
     """Submit several tasks to one queue in one round trip, and return their ids in order.
 
     Either all tasks are submitted or none.
@@ -181,20 +192,27 @@ def submit_many(connection: object, queue: str, tasks: Iterable[NewTask]) -> lis
     message differs.
 
     :param tasks: dictionaries with the keys `handler` and `payload`, and those of `TaskOptions`.
+    :param wait_for_database: as in `TaskOptions`. If tasks name a wait too, the shortest applies.
     :raises TypeError, ValueError: as `submit`; the message names the task, such as ``tasks[3]``.
     :raises Exception: as `submit`; the message names the task.
     """
-    items = _items(tasks)
+    items, patience = _items(tasks, wait_for_database)
     with tracing.sending(queue, items) as ids:
-        ids += _ids(send(connection, _many(connection, queue, items)))
+        ids += _ids(send(connection, _many(connection, queue, items, patience)))
     return ids
 
 
-async def submit_many_async(connection: object, queue: str, tasks: Iterable[NewTask]) -> list[UUID]:
+async def submit_many_async(
+    connection: object,
+    queue: str,
+    tasks: Iterable[NewTask],
+    *,
+    wait_for_database: float | timedelta | None = None,
+) -> list[UUID]:
     """Submit several tasks like `submit_many`, on an asynchronous connection."""
-    items = _items(tasks)
+    items, patience = _items(tasks, wait_for_database)
     with tracing.sending(queue, items) as ids:
-        ids += _ids(await send_async(connection, _many(connection, queue, items)))
+        ids += _ids(await send_async(connection, _many(connection, queue, items, patience)))
     return ids
 
 
@@ -204,8 +222,6 @@ class Submission:
     :raises TypeError, ValueError: as `submit`.
     """
 
-    patience: float | None = None
-    """Seconds for which a task with an error waits in an outage, if not the usual 30."""
     on_outage: Callable[[], None] | None = None
     """As for `FailedCall`."""
     _pool_seconds: float | None = None
@@ -214,6 +230,8 @@ class Submission:
         self.queue = queue = as_text("queue", queue)
         self.handler = handler
         check_names(options, TaskOptions)
+        self.patience = patience_of(options.get("wait_for_database"))
+        """Seconds for which a task with an error waits in an outage, if not the usual 30."""
         self._fields = fields = _fields(handler=handler, payload=payload, **options)
         self._parameters = {
             "queue": queue,
@@ -271,18 +289,31 @@ def check_names(given: object, shape: Any) -> None:
         raise TypeError(f"the task lacks the key {name!r}")
 
 
+def patience_of(wait: object) -> float | None:
+    """Return the seconds of the option ``wait_for_database``; None for the default."""
+    if wait is None:
+        return None
+    if not 0 <= (seconds := _seconds("wait_for_database", wait)) < math.inf:  # also refuses NaN
+        raise ValueError(f"wait_for_database is {wait}; give 0 or more seconds, but not infinity")
+    return seconds
+
+
 def _ids(rows: Rows) -> list[UUID]:
     return [UUID(bytes=bytes(task_id)) for (task_id,) in rows if task_id is not None]
 
 
-def _items(tasks: Iterable[NewTask]) -> list[dict[str, Any]]:
-    """Return the `_fields` of each task. A repeated error is the position of the first, from 1."""
-    items = []
+def _items(tasks: Iterable[NewTask], wait: object) -> tuple[list[dict[str, Any]], float | None]:
+    """Return the `_fields` of each task, and the patience of them all.
+
+    A repeated error is the position of the first, from 1.
+    """
+    items, patiences = [], {patience_of(wait)}
     by_object: dict[int, int] = {}
     by_content: dict[str, int] = {}
     for index, task in enumerate(tasks):
         try:
             check_names(task, NewTask)
+            patiences.add(patience_of(task.get("wait_for_database")))
             first = by_object.get(id(task.get("error")))
             item = _fields(**({**task, "error": None} if first else task))
         except (TypeError, ValueError) as error:
@@ -296,7 +327,7 @@ def _items(tasks: Iterable[NewTask]) -> list[dict[str, Any]]:
         if first and first <= index:
             item["error"] = first
         items.append(item)
-    return items
+    return items, min((each for each in patiences if each is not None), default=None)
 
 
 def _give_ids(tasks: list[dict[str, Any]]) -> None:
@@ -306,14 +337,18 @@ def _give_ids(tasks: list[dict[str, Any]]) -> None:
             task["task_id"] = its_id
 
 
-def _many(connection: object, queue: str, items: list[dict[str, Any]]) -> Statement:
+def _many(
+    connection: object, queue: str, items: list[dict[str, Any]], patience: float | None
+) -> Statement:
     """Return a statement that submits tasks."""
     queue = as_text("queue", queue)
     if all(map(_is_plain, items)):
         names = {"handlers": "handler", "payloads": "payload", "content_types": "content_type"}
         arrays = {array: [item[name] for item in items] for array, name in names.items()}
         return Statement(SUBMIT_PLAIN, {"queue": queue, **arrays})
-    call = FailedCall() if is_source(connection) and any(i["error"] for i in items) else None
+    call = (
+        FailedCall(patience) if is_source(connection) and any(i["error"] for i in items) else None
+    )
     if call:
         _give_ids(items)
     # A snooze has no failure to store, and is in run_at already.
@@ -349,6 +384,7 @@ def _fields(
     task_id: UUID | str | None = None,
     content_type: str | None = None,
     lane: Name | None = None,
+    wait_for_database: object = None,
 ) -> dict[str, Any]:
     """Return the parameters of ``rdq.submit``: the payload as bytes, the others as JSON values.
 
@@ -469,12 +505,17 @@ def _headers(headers: Mapping[str, Name]) -> dict[str, str]:
 def _after(delay: object, run_at: datetime | None) -> datetime:
     if run_at is not None:
         raise TypeError("give either delay or run_at, not both")
-    seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
-    if not isinstance(seconds, int | float) or isinstance(seconds, bool):
-        raise TypeError(f"delay is of type {type(delay).__name__}; give a timedelta or seconds")
+    seconds = _seconds("delay", delay)
     if not abs(seconds) <= _LONGEST_DELAY_DAYS * 86_400:  # also refuses NaN
         raise ValueError(f"delay is {delay}; give at most {_LONGEST_DELAY_DAYS} days")
     return datetime.now(UTC) + timedelta(seconds=seconds)
+
+
+def _seconds(name: str, value: object) -> float:
+    seconds = value.total_seconds() if isinstance(value, timedelta) else value
+    if not isinstance(seconds, int | float) or isinstance(seconds, bool):
+        raise TypeError(f"{name} is of type {type(value).__name__}; give a timedelta or seconds")
+    return seconds
 
 
 def _time(name: str, value: datetime | None) -> str | None:
