@@ -24,10 +24,11 @@ from typing import Any, Final, cast
 from rdq_runner.database.sessions import CONNECT_SECONDS
 from rdq_runner.producers import outages
 from rdq_runner.producers.connections import is_source
-from rdq_runner.producers.detours import beside_pool, source_of
+from rdq_runner.producers.detours import source_of
 from rdq_runner.producers.guarded_work import GuardedWork
 from rdq_runner.producers.outage_errors import is_closed_pool
 from rdq_runner.producers.own_connection import LastingExecutor
+from rdq_runner.producers.spare_connection import SpareConnection
 from rdq_runner.tasks.outcomes import Failure, describe
 from rdq_runner.tasks.running import current_task
 from rdq_runner.text.logs import log
@@ -97,13 +98,13 @@ class _Call:
             if not self.is_settled:
                 _standbys[os.getpid()].add(self)
 
-    def take_over_if_stranded(self, turns: dict[Hashable, asyncio.Lock]) -> None:
+    def take_over_if_stranded(self, spares: dict[Hashable, SpareConnection]) -> None:
         """Go on in the current event loop, if the call cannot be stored in its caller's."""
         is_stranded = self._storing.done() or self._storing.cancelling()
         if (is_stranded or not self._loop.is_running()) and not self._is_taken_over:
             self._is_taken_over = True
-            turn = turns[outages.source_key(self._source)]
-            self._storing = self._context.run(outages.in_background, self._store_in_turn(turn))
+            spare = spares[outages.source_key(self._source)]
+            self._storing = self._context.run(outages.in_background, self._store_on(spare))
 
     def give_up(self, error: BaseException) -> None:
         """Log that the call is lost, and end its tries."""
@@ -119,10 +120,10 @@ class _Call:
         with suppress(RuntimeError):  # the loop is closed
             self._loop.call_soon_threadsafe(self._may_go_on.set)
 
-    async def _store_in_turn(self, turn: asyncio.Lock) -> None:
-        async with turn:  # no pool limits these connections
+    async def _store_on(self, spare: SpareConnection) -> None:
+        async with spare.turn:
             if not self.is_settled:
-                await self._store(partial(beside_pool, self._source))
+                await self._store(partial(spare.in_place_of, self._source))
 
     async def _store(self, source: object) -> None:
         self._work.patience = max(self.deadline - time.monotonic(), 0)
@@ -159,7 +160,7 @@ class _Standby:
             loop.run_until_complete(self._watch())
 
     async def _watch(self) -> None:
-        turns: dict[Hashable, asyncio.Lock] = defaultdict(asyncio.Lock)
+        spares: dict[Hashable, SpareConnection] = defaultdict(SpareConnection)
         stored_at = time.monotonic()
         while calls := self._unsettled():
             for call in calls:
@@ -167,10 +168,12 @@ class _Standby:
                 if time.monotonic() > max(call.deadline, stored_at) + CONNECT_SECONDS:
                     call.give_up(TimeoutError())
                 else:
-                    call.take_over_if_stranded(turns)
+                    call.take_over_if_stranded(spares)
             await asyncio.sleep(outages.PAUSE_SECONDS)
             if any(call.is_stored for call in calls):
                 stored_at = time.monotonic()
+        for spare in spares.values():
+            await spare.close()
 
     def _unsettled(self) -> list[_Call]:
         with self._lock:

@@ -125,7 +125,8 @@ class FailedCall:
     :param patience: seconds, in place of `PATIENCE_SECONDS`.
     :param is_cancelled: the call's caller was cancelled, so its work may be half done.
     :param on_outage: lets the caller go on, if the database is away or a try there hangs; or
-        raises to end the call. Such a call holds up nobody, so its patience counts from its start.
+        raises to end the call. Such a call holds up nobody. So its patience counts from its own
+        start, and even its first try waits for its turn.
     """
 
     def __init__(
@@ -137,6 +138,7 @@ class FailedCall:
     ) -> None:
         self.is_cancelled = is_cancelled
         self._on_outage = on_outage
+        self._is_unhurried = on_outage is not None
         self.may_repeat = True
         """Cleared if the transaction turns out to be the caller's, whose other work is lost too."""
         self.is_connected = False
@@ -148,7 +150,6 @@ class FailedCall:
         self.is_in_outage = False
         """Whether the database was known to be away when the current try began."""
         self._asked_at = self._began_at = time.monotonic()
-        self._counts_from = self._asked_at if on_outage else -math.inf
         self._first_reading = time.perf_counter()
         self._deadline = math.inf
         self._database = _Database()
@@ -205,7 +206,7 @@ class FailedCall:
     def _begin(self, key: Hashable) -> bool:
         """Begin a try if it is this call's turn. Raise if it has waited long enough."""
         with (process := _process()).lock:
-            now, is_repeat = time.monotonic(), self._error is not None
+            now, is_repeat = time.monotonic(), self._error is not None or self._is_unhurried
             is_back = self._database.has_committed
             self._database = database = process.database(key, now)
             if self._on_outage and database.outage_began(now, HUNG_SECONDS) < math.inf:
@@ -269,8 +270,9 @@ class FailedCall:
             return now < self._deadline
 
     def _deadline_after(self, outage_began: float) -> float:
+        began = max(outage_began, self._asked_at) if self._is_unhurried else outage_began
         # Others' commits do not extend it, or a call that alone is refused would never end.
-        return min(self._deadline, max(outage_began, self._counts_from) + self._patience)
+        return min(self._deadline, began + self._patience)
 
 
 def _pause() -> float:

@@ -120,6 +120,27 @@ def test_it_outlives_a_pool_that_lends_through_a_method(
     asyncio.run(story())
 
 
+@pytest.mark.parametrize("kind", ["async pool", "async asyncpg pool", "async asyncpg engine"])
+def test_the_calls_that_outlive_a_pool_share_one_session(kind, database, server, db):
+    async def story(away):
+        async with AsyncExitStack() as stack:
+            function = hanging(await opened(kind, database, stack))
+            away.enter_context(down(server, db))
+            for _ in range(5):
+                await times_out(function)
+
+    db.execute("create table sessions (pid integer)")
+    db.execute(
+        "create function note() returns trigger language plpgsql security definer"
+        " as 'begin insert into public.sessions values (pg_backend_pid()); return null; end'"
+    )
+    db.execute("create trigger note after insert on rdq.task execute function note()")
+    with ExitStack() as away:
+        asyncio.run(story(away))
+    wait_until(lambda: not standbys())
+    assert (kept(db), db.execute("select distinct pid from sessions").rowcount) == (5, 1)
+
+
 def test_it_is_stored_although_the_callers_own_connection_is_broken(database, server, db):
     async def story():
         async with await psycopg.AsyncConnection.connect(database) as own:
