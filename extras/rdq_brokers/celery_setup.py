@@ -63,8 +63,9 @@ class WorkerSetup:
         # Makes it the app of all threads, and keeps the request of a task with its own __call__.
         setup_worker_optimizations(app, hostname)
         self._send(signals.celeryd_init, hostname, instance=worker, conf=app.conf, options={})
-        self._send(signals.worker_init, worker)
-        self._django = [each.worker_fixup for each in app._fixups if isinstance(each, DjangoFixup)]
+        receivers = self._send(signals.worker_init, worker)
+        owners = (getattr(receiver, "__self__", None) for receiver in receivers)
+        self._django = [each.worker_fixup for each in owners if isinstance(each, DjangoFixup)]
         for fixup in self._django:
             # It closes inherited descriptors twice, and here another thread may reuse one between.
             signals.worker_process_init.disconnect(fixup.on_worker_process_init)
@@ -72,11 +73,13 @@ class WorkerSetup:
         self._send(signals.worker_process_init, hostname)
         atexit.register(signals.worker_process_shutdown.send, hostname, pid=os.getpid(), exitcode=0)
 
-    def _send(self, signal: Any, sender: object, **named: object) -> None:
-        # Celery logs the error of a receiver, and goes on.
-        for receiver, response in signal.send(sender, **named):
+    def _send(self, signal: Any, sender: object, **named: object) -> list[object]:
+        """Send a signal, and return its receivers. Celery logs the error of one, and goes on."""
+        responses = signal.send(sender, **named)
+        for receiver, response in responses:
             if isinstance(response, Exception):
                 self._failed.append(partial(receiver, signal=signal, sender=sender, **named))
+        return [receiver for receiver, _ in responses]
 
     def _repeat_failed(self) -> None:
         """The first task is often a probe, so a receiver may have met the outage itself."""

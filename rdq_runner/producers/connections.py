@@ -186,7 +186,8 @@ def _is_callers(returned: Any) -> bool:
 def _is_open_pool(returned: Any) -> bool:
     """Whether it is the application's to close. A pool that is not open yet was made for us."""
     if is_instance(returned, "asyncpg.Pool"):
-        return bool(returned._initialized)  # nothing public tells an empty pool from a new one
+        # Nothing public tells an empty pool from a new one. In doubt, it stays open.
+        return bool(getattr(returned, "_initialized", True))
     return is_instance(returned, *PSYCOPG_POOLS) and not returned.closed
 
 
@@ -310,6 +311,8 @@ async def _returned_async(connection: Any, statement: Statement) -> Rows:
                 connection = await stack.enter_async_context(connection)
         elif isinstance(connection, AbstractAsyncContextManager) and not _is_open_pool(connection):
             connection = await stack.enter_async_context(connection)
+        elif is_instance(connection, "asyncpg.Pool"):
+            await connection  # opens it, if it is new after all
         statement.spare_transaction(connection)
         if async_sender(connection) in (_psycopg_async, _sqlalchemy_async, _session_async):
             return await _commit_async(connection, statement, _may_close(returned, connection))

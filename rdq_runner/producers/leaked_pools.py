@@ -127,9 +127,10 @@ def _leaked(getter: object, pool: object, loop: object) -> list[Any]:
 def _close_idle(pool: Any) -> None:
     if is_instance(pool, "sqlalchemy.QueuePool"):
         # Not dispose(), after which the pool miscounts the connections that are in use.
+        take, uncount = pool._pool.get, pool._dec_overflow  # both or neither
         for _ in range(pool.checkedin()):
-            record = pool._pool.get(block=False)
-            pool._dec_overflow()
+            record = take(block=False)
+            uncount()
             record.close()
 
 

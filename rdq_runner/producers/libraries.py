@@ -65,8 +65,10 @@ def database_of(source: Any) -> Hashable:
     if is_instance(source, *PSYCOPG_POOLS):
         return hash(repr((source.conninfo, source.kwargs)))
     if is_instance(source, "asyncpg.Pool"):
-        address = [source._connect_kwargs.get(name) for name in ("host", "port", "database")]
-        return hash(repr((source._connect_args, address)))
+        with suppress(AttributeError):  # nothing public has its settings
+            address = [source._connect_kwargs.get(name) for name in ("host", "port", "database")]
+            return hash(repr((source._connect_args, address)))
+        return id(source)
     return None
 
 

@@ -344,6 +344,7 @@ def use(task):
     print(task.request.id, task.request.called_directly, django.db.connection.connection)
     django.db.connection.cursor()
 run = rdq_brokers.celery.handlers(app)["use"]
+kept = vars(app).pop("_fixups")  # a private name may go
 call = b'{"task": "use", "id": "7", "args": [], "kwargs": {}}'
 for _ in range(2):
     run(types.SimpleNamespace(payload=call, content_type="application/json"))

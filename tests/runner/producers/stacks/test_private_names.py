@@ -1,0 +1,98 @@
+"""A failed call is stored although a library has dropped the private names that rdq knows."""
+
+import asyncio
+import sys
+from contextlib import AsyncExitStack
+
+import asyncpg
+import psycopg
+import psycopg_pool
+import pytest
+import sqlalchemy
+from psycopg.conninfo import conninfo_to_dict
+
+from rdq_runner.producers import leaked_pools, outages
+from tests.runner.producers.stacks.sources import KINDS, fail, failing, opened
+from tests.support.absences import down
+from tests.support.waiting import wait_until
+
+CLASSES = (
+    asyncpg.Pool,
+    asyncpg.pool.PoolConnectionHolder,
+    psycopg.BaseConnection,
+    psycopg_pool.ConnectionPool,
+    psycopg_pool.AsyncConnectionPool,
+    sqlalchemy.QueuePool,
+)
+
+
+@pytest.fixture
+def hide(queue, monkeypatch):
+    """Return a function that hides the names for which a condition holds, only from rdq."""
+
+    def hide(is_hidden):
+        def get(self, name):
+            is_rdq = sys._getframe(1).f_globals.get("__name__", "").startswith("rdq_runner")
+            if is_rdq and is_hidden(name) and not type(self).__module__.startswith("rdq_runner"):
+                raise AttributeError(name)
+            return object.__getattribute__(self, name)
+
+        for kind in CLASSES:
+            monkeypatch.setattr(kind, "__getattribute__", get)
+
+    monkeypatch.setattr(outages, "_processes", {})
+    monkeypatch.setattr(outages, "PATIENCE_SECONDS", 3600)
+    leaked_pools._processes.clear()
+    return hide
+
+
+def is_private(name):
+    return name.startswith("_") and not name.endswith("__")
+
+
+def stored(db):
+    return db.execute("select from rdq.tasks").rowcount
+
+
+def test_every_kind_of_source_still_waits_through_an_outage(hide, database, server, db):
+    async def story():
+        async with failing(database, *KINDS) as calls:
+            with down(server, db):
+                waiting = calls()
+                await asyncio.to_thread(wait_until, lambda: outages._storing)
+            await waiting
+
+    hide(is_private)
+    asyncio.run(story())
+    assert stored(db) == len(KINDS)
+
+
+@pytest.mark.parametrize("is_open", [False, True])
+def test_a_function_may_still_return_a_pool_of_asyncpg(is_open, hide, database, db):
+    async def story():
+        pool = asyncpg.create_pool(min_size=0, **settings)
+        if is_open:
+            await pool
+        await fail("async", lambda: pool)
+        assert not pool.is_closing()
+        await pool.close()
+
+    settings = {
+        "database" if k == "dbname" else k: v for k, v in conninfo_to_dict(database).items()
+    }
+    hide(is_private)
+    asyncio.run(story())
+    assert stored(db) == 1
+
+
+def test_an_engine_that_seems_leaked_loses_none_of_its_connections(hide, database):
+    async def story():
+        async with AsyncExitStack() as stack:
+            engines = [await opened("psycopg engine", database, stack) for _ in range(4)]
+            turns = iter(engines)
+            for _ in engines:
+                await fail("", lambda: next(turns))
+            assert [engine.pool.checkedout() for engine in engines] == [0] * 4
+
+    hide(lambda name: name == "_dec_overflow")
+    asyncio.run(story())
