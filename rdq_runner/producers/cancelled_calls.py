@@ -155,9 +155,15 @@ class _Standby:
 
     def _run(self) -> None:
         # Not asyncio.run(), which would wait for a driver that hangs although it was cancelled.
-        with closing(asyncio.SelectorEventLoop()) as loop:
-            loop.set_default_executor(LastingExecutor(thread_name_prefix="rdq-standby"))
-            loop.run_until_complete(self._watch())
+        try:
+            with closing(asyncio.SelectorEventLoop()) as loop:
+                loop.set_default_executor(LastingExecutor(thread_name_prefix="rdq-standby"))
+                loop.run_until_complete(self._watch())
+        except Exception as error:  # such as a lack of file descriptors
+            with self._lock:
+                calls, self.calls = self.calls, []
+            for call in calls:
+                call.give_up(error)
 
     async def _watch(self) -> None:
         spares: dict[Hashable, SpareConnection] = defaultdict(SpareConnection)

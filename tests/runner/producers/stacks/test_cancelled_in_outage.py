@@ -264,6 +264,19 @@ def test_a_call_that_the_outage_outlasts_is_logged_once(server_is, caplog, monke
     assert lost(caplog) == 1
 
 
+def test_a_standby_that_cannot_start_logs_its_calls_and_is_tried_again(
+    database, server, db, caplog, monkeypatch
+):
+    with down(server, db):
+        with monkeypatch.context() as shortage:
+            shortage.setattr(cancelled_calls, "LastingExecutor", None)
+            asyncio.run(times_out(hanging(database)))
+            wait_until(lambda: lost(caplog) == 1)
+        asyncio.run(times_out(hanging(database)))
+    wait_until(lambda: kept(db) and not standbys())
+    assert lost(caplog) == 1
+
+
 PROGRAM = """
 import asyncio, logging, os, sys, threading
 import asyncpg
