@@ -5,7 +5,7 @@ from sqlalchemy import DDL
 from sqlalchemy.exc import StatementError
 
 from rdq_runner.schema.bookkeeping import BOOKKEEPING
-from rdq_runner.schema.install_statement import install_statement
+from rdq_runner.schema.install_statement import install_statements
 
 __all__ = ["include_name", "install_schema"]
 
@@ -22,7 +22,8 @@ def install_schema() -> None:
         seconds, or the role may not change it.
     """
     try:
-        op.execute(DDL(install_statement().replace("%", "%%")))  # type: ignore[no-untyped-call]
+        for statement in install_statements():
+            op.execute(DDL(statement.replace("%", "%%")))  # type: ignore[no-untyped-call]
     except StatementError as error:
         error.statement = None  # or its message would quote thousands of lines
         raise

@@ -16,17 +16,19 @@ do $rdq_install$
 declare
   ours constant jsonb := jsonb_build_object(
     'check_function_bodies', 'off', 'standard_conforming_strings', 'on',
-    'client_min_messages', 'warning', 'lock_timeout', '5s', 'role', current_setting('role')
-  );
+    'client_min_messages', 'warning', 'lock_timeout', '5s', 'role', current_setting('role'),
+    'statement_timeout', '0'
+  ) || case when current_setting('transaction_timeout', true) is null
+    then '{{}}' else '{{"transaction_timeout": "0"}}' end::jsonb;
   theirs constant jsonb :=
     (select jsonb_object_agg(name, current_setting(name)) from jsonb_object_keys(ours) name);
   installed text := '0';
   detail text;
   hint text;
 begin
-  perform set_config('lock_timeout', '1min', true);
+  perform set_config(key, value, true) from jsonb_each_text(ours || '{{"lock_timeout": "1min"}}');
   perform pg_advisory_xact_lock(hashtextextended('{lock}', 0));
-  perform set_config(key, value, true) from jsonb_each_text(ours);
+  perform set_config('lock_timeout', ours ->> 'lock_timeout', true);
   -- A role that may not ask goes on to the first file, which names the owner.
   if exists (
     select from pg_proc p
@@ -44,7 +46,7 @@ begin
     {files}
   end if;
   perform set_config(key, value, true) from jsonb_each_text(theirs);
-exception when others then
+exception when others or query_canceled then
   -- The error is raised anew, because its context would quote all files.
   get stacked diagnostics detail = pg_exception_detail, hint = pg_exception_hint;
   if sqlstate = '55P03' and hint = '' then
@@ -54,6 +56,24 @@ exception when others then
     concat_ws(chr(10), sqlerrm, nullif(detail, ''), nullif(hint, '')) using errcode = sqlstate;
 end
 $rdq_install$"""
+
+# A statement cannot stop its own timer, so that takes one before it and one after it.
+_LIFT_TIMEOUT: Final = """
+do $$ begin
+  perform set_config('rdq.statement_timeout', current_setting('statement_timeout'), true);
+  set local statement_timeout = 0;
+end $$"""
+# Outside a transaction, the statement above has left nothing to restore.
+_RESTORE_TIMEOUT: Final = """
+do $$ begin
+  perform set_config('statement_timeout', theirs, true)
+  from current_setting('rdq.statement_timeout', true) theirs where theirs <> '';
+end $$"""
+
+
+def install_statements() -> list[str]:
+    """Return statements for one transaction: `install_statement`, without a statement_timeout."""
+    return [_LIFT_TIMEOUT, install_statement(), _RESTORE_TIMEOUT]
 
 
 def install_statement() -> str:

@@ -17,7 +17,7 @@ from psycopg import errors, sql
 
 from rdq_runner.database import conninfo
 from rdq_runner.database.version import NEEDED_SCHEMA, named, ordinal
-from rdq_runner.schema import locks, schema_files
+from rdq_runner.schema import locks, schema_files, timeouts
 from rdq_runner.schema.bookkeeping import BOOKKEEPING, Bookkeeping, sha256
 from rdq_runner.schema.owner import naming_the_owner
 from rdq_runner.schema.schema_files import Step
@@ -85,7 +85,8 @@ def migrate(
     :param dsn: a libpq connection string or URI; libpq's environment variables supply what is
         missing.
     :param lock_timeout_seconds: how long each step, and the loading of the functions, may wait for
-        a lock that another session keeps.
+        a lock that another session keeps. The session's own ``lock_timeout``, ``statement_timeout``
+        and ``transaction_timeout`` do not apply, except to the build of an index behind a pooler.
     :param wait_seconds: how long to wait for another migration of the same database.
     :param report: called with a line of text about each thing that is done.
     :param reload: load the functions even if they are up to date. By default they are left alone
@@ -134,17 +135,27 @@ class _Migration:
                         f" {holders} ({error.diag.message_primary}); rdq works as before. Try again"
                         " when it has ended, or end it with pg_terminate_backend"
                     ) from error
+                reason = "another session changed the schema at the same time"
+            except timeouts.PooledTimeout as error:
+                if time.monotonic() >= deadline:
+                    raise MigrationError(
+                        f"{error} ended the build of an index, which waits for open transactions;"
+                        " rdq works as before. Behind a pooler, migrate cannot turn that timeout"
+                        " off: connect directly, or as a role for which it is 0"
+                    ) from error
+                reason = f"{error} ended the build of an index"
             except errors.DependentObjectsStillExist as error:
                 raise errors.DependentObjectsStillExist(
                     "the upgrade has to replace something that objects of yours depend on; drop"
                     f" them, and create them again afterwards:\n{error.diag.message_detail}"
                 ) from error
             self.applied = done
-            self.report("another session changed the schema at the same time: trying again")
+            self.report(f"{reason}: trying again")
             time.sleep(0.2)
 
     def _take_turn(self) -> Bookkeeping:
         """Wait for other migrations, and keep them out until the transaction ends."""
+        self.db.execute(timeouts.LIFT)
         self.db.execute(_SETTINGS)
         try:
             locks.take_turn(self.db, BOOKKEEPING, self.wait_seconds)
@@ -237,7 +248,8 @@ class _Migration:
         # This transaction keeps the turn. The statement also ends the snapshot of the one before
         # it, for which the build would wait.
         self.db.execute("set local idle_in_transaction_session_timeout = 0")
-        with closing(conninfo.connect(self.dsn)) as builder:
+        # A concurrent build blocks no reader and no writer, however long it waits.
+        with closing(conninfo.connect(self.dsn)) as builder, timeouts.lifted_for_session(builder):
             for name, statement in step.indexes.items():
                 _build_concurrently(builder, name, statement)
         self.applied.append(step.id)

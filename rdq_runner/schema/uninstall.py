@@ -6,7 +6,7 @@ from dataclasses import dataclass
 import psycopg
 
 from rdq_runner.database import conninfo
-from rdq_runner.schema import locks
+from rdq_runner.schema import locks, timeouts
 from rdq_runner.schema.bookkeeping import BOOKKEEPING
 from rdq_runner.schema.owner import naming_the_owner
 
@@ -56,7 +56,12 @@ def holdings(dsn: str) -> Holdings | None:
 
     :raises psycopg.Error: the database cannot be reached, or a right is missing.
     """
-    with closing(conninfo.connect(dsn)) as connection, naming_the_owner(connection):
+    with (
+        closing(conninfo.connect(dsn)) as connection,
+        naming_the_owner(connection),
+        connection.transaction(),
+    ):
+        connection.execute(timeouts.LIFT)
         row = connection.execute(
             "select to_regnamespace('rdq') is not null or to_regnamespace(%s) is not null,"
             " to_regclass('rdq.task') is not null, to_regclass('rdq.spread') is not null",
@@ -105,6 +110,7 @@ def uninstall(dsn: str) -> None:
 
 def _drop(connection: psycopg.Connection) -> None:
     with connection.transaction():
+        connection.execute(timeouts.LIFT)
         connection.execute(
             "select set_config('lock_timeout', %s, true)", [f"{LOCK_SECONDS * 1000:.0f}ms"]
         )

@@ -18,6 +18,15 @@
 --
 -- Settings and locks end with the transaction, so all of this works behind a transaction pooler.
 
+-- The timeouts of the database are meant for an application's statements. Each wait below has a limit of its own.
+do $$
+begin
+  perform set_config(s.name, '0', true)
+  from unnest('{statement_timeout,transaction_timeout}'::text[]) s (name)
+  where current_setting(s.name, true) is not null;  -- the second exists from PostgreSQL 17 on
+end
+$$;
+
 do $$
 declare
   given constant text := current_setting('lock_timeout');

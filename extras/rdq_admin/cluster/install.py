@@ -107,17 +107,19 @@ def install(
     """
     with closing(conninfo.connect(dsn)) as db:
         _check(db)
-        nodes = listed(dsn)
-        model = None
-        for node in nodes:
-            try:
-                migrated = migrate(node.dsn, lock_timeout_seconds)
-            except (MigrationError, psycopg.Error) as error:
-                raise ClusterError(f"{node.name}: {error}") from error
-            report(f"{node.name}: {migrated}")
-            # The front is a mix of this package's files and a node's functions, which must match.
-            if migrated.version_after == NEEDED_SCHEMA:
-                model = model or node
+    nodes = listed(dsn)
+    model = None
+    for node in nodes:
+        try:
+            migrated = migrate(node.dsn, lock_timeout_seconds)
+        except (MigrationError, psycopg.Error) as error:
+            raise ClusterError(f"{node.name}: {error}") from error
+        report(f"{node.name}: {migrated}")
+        # The front is a mix of this package's files and a node's functions, which must match.
+        if migrated.version_after == NEEDED_SCHEMA:
+            model = model or node
+    # A new connection, because the nodes may have taken longer than idle_session_timeout.
+    with closing(conninfo.connect(dsn)) as db:
         _set_up_new_nodes(db, nodes, report)
         with db.transaction():
             db.execute(_BEGIN)

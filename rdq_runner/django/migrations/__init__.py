@@ -5,7 +5,7 @@ from typing import Any
 from django.db.migrations import RunSQL
 
 from rdq_runner.database.version import named
-from rdq_runner.schema.install_statement import install_statement
+from rdq_runner.schema.install_statement import install_statements
 
 
 class InstallSchema(RunSQL):
@@ -15,7 +15,7 @@ class InstallSchema(RunSQL):
     """
 
     def __init__(self, version: str) -> None:
-        super().__init__([install_statement()], reverse_sql=RunSQL.noop)
+        super().__init__([*install_statements()], reverse_sql=RunSQL.noop)
         self.version = version
 
     def describe(self) -> str:

@@ -17,6 +17,7 @@ from rdq_runner.schema import schema_files
 from rdq_runner.schema.bookkeeping import BOOKKEEPING
 from rdq_runner.schema.install_statement import install_statement
 from rdq_runner.schema.migrate import MigrationReport, migrate
+from tests.support.waiting import wait_until
 from tools.postgres import embedded_binaries
 
 
@@ -79,6 +80,16 @@ def session(dsn):
 
 def as_superuser(dsn):
     return make_conninfo(dsn, options="")
+
+
+def outlast(dsn, change, duration):
+    """Wait until a statement in the database has run for so long, or the future has ended."""
+    query = f"""
+        select pid from pg_stat_activity
+        where datname = current_database() and state = 'active' and backend_type = 'client backend'
+          and query_start < clock_timestamp() - interval '{duration}'"""
+    with session(as_superuser(dsn)) as run:
+        wait_until(lambda: change.done() or run(query))
 
 
 def without_retired(dsn):

@@ -3,6 +3,7 @@
 import asyncio
 import io
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
@@ -16,7 +17,7 @@ from sqlalchemy.ext.asyncio import create_async_engine
 
 from rdq_runner.alembic import include_name, install_schema
 from tests.conftest import Connection
-from tests.runner.schema.ways import dump
+from tests.runner.schema.ways import dump, outlast
 from tests.support.documents import paste
 from tools.template import OWNER
 
@@ -69,7 +70,7 @@ def test_the_operation_belongs_to_the_transaction_and_leaves_its_settings_alone(
     connection: sqlalchemy.Connection, db: Connection
 ) -> None:
     db.execute("drop schema rdq cascade")
-    connection.exec_driver_sql("set lock_timeout = '1min'")
+    connection.exec_driver_sql("set lock_timeout = '1min'; set statement_timeout = '2min'")
     connection.exec_driver_sql("do $$ begin end $$")  # loads the settings of PL/pgSQL
     before = connection.exec_driver_sql("show all").all()
     upgrade(connection)
@@ -77,6 +78,19 @@ def test_the_operation_belongs_to_the_transaction_and_leaves_its_settings_alone(
     assert connection.exec_driver_sql("show all").all() == before
     connection.rollback()
     assert db.execute("select to_regnamespace('rdq')").fetchone() == (None,)
+
+
+def test_the_operation_outlasts_the_statement_timeout(
+    connection: sqlalchemy.Connection, db: Connection, database: str
+) -> None:
+    connection.exec_driver_sql("set statement_timeout = '1s'")
+    with ThreadPoolExecutor() as pool, db.transaction():
+        db.execute("select pg_advisory_xact_lock(hashtextextended('rdq_migrations', 0))")
+        upgrading = pool.submit(upgrade, connection)
+        outlast(database, upgrading, "1.2s")
+    upgrading.result()
+    connection.commit()
+    assert connection.exec_driver_sql("show statement_timeout").scalar() == "1s"
 
 
 def test_a_schema_that_is_up_to_date_is_not_locked(
