@@ -151,7 +151,7 @@ language sql immutable
 return '{_check_handlers, _find_handler, _arguments_of, _plan_call, _misfit, _as_jsonb, _as_text, _call_handler, _pass_on_cancel,
   _payload_failure, _sql_failure, _sql_stack, _is_built_in, _arguments_as_input, _as_input, _hstore_text, _cast_back,
   _convert, _is_convertible, _misfit_column, _input_settings, _input_headers, _set_input_settings,
-  _closing_commands, _close_others, _has_json_cast}'::text[];
+  _closing_commands, _close_others, _has_json_cast, _other_input, _plan_with, _has_time_literal}'::text[];
 
 -- Defines the capabilities: which others each includes, and which functions and views it adds. `upkeep` is what
 -- workers, operators and servers have in common. A viewer has `_word_characters` because the `fingerprint` of 0.2.0 calls
@@ -173,7 +173,7 @@ as $$
         withhold, letters_to_review, review_letters, left_out, source_groups, group_warnings,
         work, _work_on_one, _sql_runner, _check_work, _upkeep_and_warn, _session_settings, _setting_names, _restore_settings,
         _statement_timeout, _dotted_strings, _holds_advisory_lock, _temporary_objects, _drop_temporary, _try_to_drop,
-        _try_to_drop_as_owner, _pinned_type, _plan_with, _strings_of_relations}' || rdq._handler_functions()),
+        _try_to_drop_as_owner, _type_uses, _uses_row_type, _strings_of_relations}' || rdq._handler_functions()),
     ('viewer', '{viewer}',
       '{version, revision, my_access, tasks, queues, queue_settings, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
         dead_letter_trends, code_versions, cause_notes, redrive_progress, redrive_outlook, redrive_slow_start, cause_name, fix_evidence, cause_standing,

@@ -52,16 +52,66 @@ exception when others then
 end
 $$;
 
--- Discards the session's plans, unless they were made with these input settings; '' stands for the session's own. A
--- plan keeps the values of its literals, so '09:00' would stay in the time zone of an earlier task.
+-- Returns the input settings that are no longer those of these _input_headers(), with their values; '' for none.
+create or replace function rdq._other_input(headers jsonb) returns text
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  return (
+    select coalesce(string_agg(s.key || '=' || current_setting(s.key), ';'), '')
+    from jsonb_each_text((headers ->> 'rdq_settings')::jsonb) s
+    where s.value <> current_setting(s.key)
+  );
+end
+$$;
+
+-- Makes the session's plans fit for a result of _other_input(). A plan keeps the values of its literals, so '09:00'
+-- would stay in the time zone of an earlier task. Discarding the plans costs as much as several tasks.
 create or replace function rdq._plan_with(settings text) returns void
 language plpgsql
 set search_path = pg_catalog, pg_temp
 as $$
+declare
+  planned_with constant text := coalesce(current_setting('rdq.planned_with', true), '');
+  -- These seldom differ, and their literals look like any other.
+  beyond_time constant text := 'lc_monetary|array_nulls|xmloption';
 begin
-  if coalesce(current_setting('rdq.planned_with', true), '') <> settings then
+  if planned_with = settings then
+    return;
+  elsif planned_with || settings ~ beyond_time or rdq._has_time_literal() then
     discard plans;
-    perform set_config('rdq.planned_with', settings, false);
   end if;
+  perform set_config('rdq.planned_with', settings, false);
+end
+$$;
+
+-- Tells whether a function of the application may have a string that is a date, a time or an ambiguous interval.
+create or replace function rdq._has_time_literal() returns boolean
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  -- To read more would take longer than to plan anew.
+  most_bytes constant integer := 400000;
+  quote constant text := E'(''|[$]\\w*[$])';
+  -- 09:00, 03/04/2022, April 3
+  anywhere constant text :=
+    E'\\d:\\d|\\d[-/.]\\w+[-/.]\\d|\\m(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*[-/., ]*\\d';
+  -- 20220403, -1 day 2 hours, today
+  at_start constant text := E'j?\\d[\\d .]{5}|-\\d[^'']*\\s\\d|(now|today|tomorrow|yesterday)\\M';
+  literal constant text := format(E'%s([^'';]*(%s)|[\\s{[("]*(%s))', quote, anywhere, at_start);
+begin
+  return (
+    with routine as materialized (
+      select p.prosrc from pg_proc p where not rdq._is_built_in(p.oid) and p.pronamespace <> 'rdq'::regnamespace
+    )
+    select (select sum(octet_length(r.prosrc)) > most_bytes from routine r) is true
+      or exists (select from routine r where r.prosrc ~* literal)
+  );
 end
 $$;

@@ -31,13 +31,19 @@ create or replace function rdq._drop_temporary(kept oid[]) returns void
 language plpgsql
 as $$
 declare
+  uses record;
   problem text;
 begin
   if rdq._temporary_objects() <@ kept then
     return;
   end if;
-  -- Then all stay, because a table may need its sequence or the type of a column.
-  problem := 'a PL/pgSQL variable has the type ' || rdq._pinned_type(kept);
+  uses := rdq._type_uses(kept);
+  -- Only then, because planning rdq's own statements anew costs as much as several tasks.
+  if uses.is_planned and uses.pinned is null then
+    discard plans;
+  end if;
+  -- With a pinned type all stay, because a table may need its sequence or the type of a column.
+  problem := 'a PL/pgSQL variable has the type ' || uses.pinned;
   if problem is null and rdq._try_to_drop(kept) is not null then
     problem := rdq._try_to_drop_as_owner(kept);
   end if;
@@ -49,10 +55,15 @@ begin
 end
 $$;
 
--- Returns a temporary type or table that is not kept, but that a function needs for the rest of the session; or null.
--- PL/pgSQL looks up the type of a variable once, and no command makes it forget. Only a row that is never assigned as a
--- whole outlives its type. No catalogue has the variables, so this reads the declarations.
-create or replace function rdq._pinned_type(kept oid[]) returns text
+-- Says what dropping the temporary types and tables that are not kept would break. No catalogue has the variables and
+-- the cached plans of functions, so this reads their code.
+--
+--   pinned      a type that a function needs for the rest of the session, or null. PL/pgSQL looks up the type of a
+--               variable once, and no command makes it forget. Only a row that is never assigned as a whole outlives
+--               its type.
+--   is_planned  whether a plan may hold the oid of such a type. PostgreSQL renews a plan that reads a dropped table,
+--               but not one that has only its row type.
+create or replace function rdq._type_uses(kept oid[], out pinned text, out is_planned boolean)
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off
@@ -69,36 +80,72 @@ declare
   declaration constant text :=
     E'^\\s*(\\w+|"[^"]+")\\s+(?:constant\\s+)?(?:pg_temp[.])?"?(\\w+)\\M"?(?:%rowtype)?\\s*([^.%"\\s].*)?$';
   leftover record;
+  code text;
+  variable text[];
 begin
+  is_planned := false;
   for leftover in
-    select t.typname, t.typtype
+    select t.typname, lower(t.typname) as name, t.typtype, t.oid <> o.id as is_table
     from unnest(rdq._temporary_objects()) o (id)
     join pg_type t on t.oid = coalesce((select c.reltype from pg_class c where c.oid = o.id), o.id)
     where o.id <> all (kept)
   loop
-    if exists (
-      select
+    -- Any other type also reaches a plan unnamed, as that of a column.
+    is_planned := is_planned or not leftover.is_table;
+    for code in
+      select distinct regexp_replace(lower(p.prosrc), ignored, ' ', 'g')
       from (
         select p.prosrc from pg_proc p
         where not rdq._is_built_in(p.oid) and p.pronamespace not in ('rdq'::regnamespace, pg_my_temp_schema())
         offset 0
       ) p
       cross join unnest(array[comments, comments_and_strings]) ignored
-      cross join regexp_replace(lower(p.prosrc), ignored, ' ', 'g') code
-      cross join regexp_matches(code, declare_section, 'g') section
-      cross join string_to_table(section[1], ';') line
-      cross join regexp_match(line, declaration) parts
-      where strpos(lower(p.prosrc), lower(leftover.typname)) > 0 and case
-        when parts[2] = '_' || lower(leftover.typname) then true  -- the name of its array type
-        when parts[2] is distinct from lower(leftover.typname) then false
-        when leftover.typtype <> 'c' or parts[3] is not null or starts_with(parts[1], '"') then true
-        else code ~ (E'[\\s;.]' || parts[1] || E'\\s*:?=')
-      end
-    ) then
-      return leftover.typname;
-    end if;
+      where strpos(lower(p.prosrc), leftover.name) > 0
+    loop
+      for variable in
+        select parts
+        from regexp_matches(code, declare_section, 'g') section
+        cross join string_to_table(section[1], ';') line
+        cross join regexp_match(line, declaration) parts
+        where parts[2] in (leftover.name, '_' || leftover.name)  -- the second is the name of its array type
+      loop
+        if variable[2] <> leftover.name or leftover.typtype <> 'c' or variable[3] is not null
+          or starts_with(variable[1], '"') or code ~ (E'[\\s;.]' || variable[1] || E'\\s*:?=')
+        then
+          pinned := leftover.typname;
+          return;
+        end if;
+        is_planned := true;
+      end loop;
+      is_planned := is_planned or rdq._uses_row_type(code, leftover.name);
+    end loop;
   end loop;
-  return null;
+end
+$$;
+
+-- Tells whether a statement in this code may use the row type of a table without the table. Both are in lower case.
+create or replace function rdq._uses_row_type(code text, table_name text) returns boolean
+language plpgsql immutable
+-- Runs with the settings of _type_uses().
+as $$
+declare
+  name constant text := E'(?:pg_temp[.])?"?_?' || regexp_replace(table_name, E'\\W', '.', 'g') || '"?';
+  names text;
+begin
+  if code ~ format(E'::\\s*%s(?!\\w)', name)  -- null::lines
+    or code ~ format(E'(\\mas|[(,]\\s*(\\w+|"[^"]+"))\\s+%s\\s*[),[]', name)  -- cast(x as lines), as t (line lines)
+    or code ~ format(E'[\\s(,=]%s\\s*''', name)  -- lines '(1)'
+  then
+    return true;
+  elsif code !~ E'\\m(record|cursor)\\M' then
+    return false;
+  end if;
+  -- A record takes on the type of a whole row, as in "select l into r from lines l".
+  select concat_ws('|', name, string_agg(alias[1], '|')) into names
+  from regexp_matches(code, format(E'\\W%s\\s+(?:as\\s+)?(\\w+)', name), 'g') alias;
+  return code ~ format(
+    E'(\\m(select|distinct|returning)\\s|[(,[])\\s*(%s)([.][*]\\s*[)]|\\s*[]),]|\\s+(as|from|into|order)\\M)', names
+  );
 end
 $$;
 
@@ -122,10 +169,6 @@ begin
         select from pg_depend i where (i.classid, i.objid, i.objsubid, i.deptype) = (d.classid, d.objid, 0, 'i')
       )
   loop
-    if leftover.classid in ('pg_type'::regclass, 'pg_class'::regclass) then
-      -- PostgreSQL would keep the handler's plans, which name the dropped type or row type by its oid.
-      discard plans;
-    end if;
     named := pg_identify_object(leftover.classid, leftover.objid, 0);
     continue when named.identity is null;  -- it went with an earlier one
     begin

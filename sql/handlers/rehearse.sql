@@ -30,10 +30,15 @@ begin
     writes := case when outcome = 'SUCCEEDS' then rdq._rows_between(before, after) end;
     return next;
   end loop;
+  perform rdq._plan_with('');
   -- Frees the locks on the tables that were only read. The rows that were returned stay.
   raise sqlstate 'RDUND';
-exception when sqlstate 'RDUND' then
-  null;
+exception
+  when sqlstate 'RDUND' then
+    null;
+  when others or query_canceled then
+    discard plans;  -- they may have been made with the input settings of a task
+    raise;
 end
 $$;
 
@@ -84,7 +89,7 @@ as $$
 declare
   task constant record := rdq._task_to_rehearse(task_id, patch);
   callers_input constant jsonb := rdq._input_headers();
-  has_other_input boolean;
+  other_input text;
 begin
   if task.payload is null then
     outcome := 'REDACTED';
@@ -95,11 +100,8 @@ begin
     outcome := 'FAILS';
     return;
   end if;
-  -- For the reason that _plan_with() gives.
-  has_other_input := rdq._input_headers() <> callers_input;
-  if has_other_input then
-    discard plans;
-  end if;
+  other_input := rdq._other_input(callers_input);
+  perform rdq._plan_with(other_input);
   -- This changes nothing. But a rollback restores which constraints are deferred only if its own block has said "set constraints".
   set constraints rdq.task_pkey immediate;
   select a.outcome, a.failure into outcome, failure
@@ -107,9 +109,8 @@ begin
   -- Undoes the handler's work and settings, and frees its locks. Variables keep their values.
   raise sqlstate 'RDUND';
 exception when sqlstate 'RDUND' then
-  if has_other_input then
-    discard plans;
-  end if;
+  -- The rollback has undone what _plan_with() noted, but not the plans.
+  perform pg_catalog.set_config('rdq.planned_with', other_input, false);
 end
 $$;
 

@@ -136,7 +136,7 @@ begin
   if task.headers ? 'rdq_settings' then
     callers_input := rdq._input_headers();
     failure := rdq._set_input_settings(task.headers ->> 'rdq_settings');
-    other_input := coalesce(nullif(rdq._input_headers(), callers_input)::text, '');
+    other_input := rdq._other_input(callers_input);
   end if;
   perform rdq._plan_with(other_input);
   if failure is null then
@@ -156,6 +156,10 @@ begin
   perform pg_catalog.set_config('role', settings ->> 'role', false);
   -- An open cursor would keep its table from being dropped.
   perform rdq._restore_settings(settings), rdq._close_others(callers_commands), rdq._drop_temporary(callers_objects);
+  -- A plan has outlived a type, as when a temporary table went with a failed task. It would fail every further task.
+  if failure ->> 'type' in ('sql.XX000', 'sql.42704', 'sql.42804') then
+    discard plans;
+  end if;
   -- The reset has cleared what _plan_with() noted. The tasks of one import should not each be planned anew.
   perform pg_catalog.set_config('rdq.planned_with', other_input, false) where other_input <> '';
 

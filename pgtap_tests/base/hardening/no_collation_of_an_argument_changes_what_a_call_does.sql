@@ -44,7 +44,7 @@ select is_empty(
       -- These call others with what they were given, and compare nothing.
       and p.proname not in ('_may_see_redrive')
       -- These have only the rights of their caller, and get their texts from rdq.guard or rdq.work.
-      and p.proname <> all (rdq._handler_functions() || '{_check_name,_is_name,_dotted_strings,_plan_with}')
+      and p.proname <> all (rdq._handler_functions() || '{_check_name,_is_name,_dotted_strings,_uses_row_type}')
       -- These cannot run in a transaction; tests/sql/races/test_collations.py calls them.
       and p.proname not in ('work', '_work_on_one')
       and not exists (select from call k where k.name = p.proname)

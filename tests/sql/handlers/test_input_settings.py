@@ -5,7 +5,7 @@ import json
 import pytest
 from psycopg.types.json import Jsonb
 
-from tests.sql.handlers.workers import column, value
+from tests.sql.handlers.workers import column, plans_made, value
 
 WORK = "call rdq.work('{q}', 'jobs')"
 REHEARSE = "select message from rdq.rehearse('jobs', array[%s])"
@@ -157,10 +157,13 @@ def test_a_row_with_money_is_read_in_the_locale_of_its_writer(db, connect, jobs)
     assert column(db, "select note from jobs.ledger order by id") == ["POSIX"] * 4 + ["C"]
 
 
-def test_no_plan_carries_a_literal_into_another_time_zone(db, queue, guard):
-    db.execute("""
+@pytest.mark.parametrize(
+    "literal", ["'2022-01-01 12:00'", "$t$20220101T120000$t$", "'Jan 1 2022 120000'"]
+)
+def test_no_plan_carries_a_literal_into_another_time_zone(db, queue, guard, literal):
+    db.execute(f"""
         create function jobs.noon() returns void language plpgsql as $$ begin
-          raise '%', extract(hour from timestamptz '2022-01-01 12:00' at time zone 'UTC');
+          raise '%', extract(hour from timestamptz {literal} at time zone 'UTC');
         end $$""")
     hours = {"UTC": "12", "Asia/Tokyo": "3", "America/New_York": "17"}
     zones = ["UTC", "Asia/Tokyo", "Asia/Tokyo", "America/New_York", "UTC", "Asia/Tokyo"]
@@ -170,3 +173,49 @@ def test_no_plan_carries_a_literal_into_another_time_zone(db, queue, guard):
 
     assert [messages(queue, task) for task in tasks] == [[hours[zone]] for zone in zones]
     assert [value(db, REHEARSE, task) for task in tasks] == [hours[zone] for zone in zones]
+
+
+@pytest.mark.parametrize(
+    ("setting", "own", "other", "literal"),
+    [
+        ("datestyle", "ISO, MDY", "ISO, DMY", "to_json('{03/04/2022}'::date[])"),
+        ("intervalstyle", "postgres", "sql_standard", "'-1 day 2 hours'::interval < '-1 day'"),
+        ("array_nulls", "on", "off", "to_json('{NULL}'::text[])"),
+    ],
+)
+def test_no_plan_carries_a_literal_of_a_task_to_its_caller(db, jobs, setting, own, other, literal):
+    db.execute(f"""
+        set {setting} = '{own}';
+        create function jobs.read() returns text language plpgsql
+        as $$ begin return {literal}; end $$;
+        create function jobs.tell() returns void language plpgsql
+        as $$ begin raise '%', jobs.read(); end $$""")
+    task = submit(db, json.dumps({setting: other}), "tell")
+    usual = value(db, "select jobs.read()")
+
+    assert value(db, REHEARSE, task) != usual
+    assert value(db, "select jobs.read()") == usual
+    db.execute(WORK)
+    assert value(db, "select last_message from rdq.tasks") != usual
+    assert value(db, "select jobs.read()") == usual
+
+
+@pytest.mark.parametrize(
+    "call", [WORK, "select rdq.rehearse('jobs', array(select task_id from rdq.tasks))"]
+)
+@pytest.mark.parametrize(
+    ("literal", "zones"),
+    [("'5 minutes'", ["Asia/Tokyo", "Europe/Sofia"]), ("'09:00'", ["Asia/Tokyo"])],
+    ids=["no time", "one zone"],
+)
+def test_plans_stay_unless_a_literal_may_change_its_value(db, jobs, call, literal, zones):
+    made = plans_made(db)
+    db.execute(f"""
+        create function jobs.plain() returns void language plpgsql
+        as $$ begin perform jobs.planned(), {literal}; end $$""")
+    for zone in zones * 3:
+        submit(db, json.dumps({"timezone": zone}), "plain")
+
+    db.execute(call)
+
+    assert len(made) == 1

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.sql.handlers.workers import column, value
+from tests.sql.handlers.workers import column, plans_made, value
 
 pytestmark = pytest.mark.usefixtures("jobs")
 
@@ -13,6 +13,8 @@ GUARD = f"select rdq.guard('q', 'jobs', 'report', {EACH}"
 SUBMIT = f"select rdq.submit('q', 'report', {EACH}"
 TABLES = "select relname from pg_class where relnamespace = pg_my_temp_schema()"
 OWNER = "select nspowner::regrole::text from pg_namespace where nspname = 'rdq'"
+# The first temporary table of a session makes PostgreSQL itself plan everything anew.
+FIRST_TABLE = "create temporary table first () on commit drop"
 # A row of an earlier task would violate the key of the ledger.
 SCRATCH = """
     create temporary table if not exists scratch (id int);
@@ -50,7 +52,7 @@ def caller(db, roles, jobs):
 def define(db, body, security="invoker"):
     db.execute(
         f"create function jobs.report(n int) returns void language plpgsql security {security}"
-        f" as $$ declare c refcursor; begin {body} end $$"
+        f" as $$ declare c refcursor; r record; begin {body} end $$"
     )
 
 
@@ -62,6 +64,7 @@ def work(db, session):
 def assert_all_done(db, count=TASKS):
     assert column(db, "select last_message from rdq.tasks where status <> 'SUCCEEDED'") == []
     assert value(db, "select count(*) from jobs.ledger") == count
+    assert value(db, "select count(*) from rdq.attempt") == count
 
 
 @pytest.mark.parametrize("security", ["invoker", "definer"])
@@ -168,12 +171,61 @@ def test_the_caller_of_a_guard_can_read_what_its_calls_have_left(db):
     assert column(db, "table seen") == [1, 2, 3]
 
 
-def test_each_task_can_use_the_row_type_of_its_temporary_table(db):
-    define(db, f"{SCRATCH} perform from jsonb_populate_recordset(null::scratch, '[{{}}]');")
+@pytest.mark.parametrize(
+    "use",
+    [
+        "perform from jsonb_populate_recordset(null::scratch, '[{}]')",
+        'perform to_json(row(n) :: /* a row */ pg_temp."scratch")',
+        "perform to_json(cast(row(n) as Scratch))",
+        "perform to_json(scratch '(1)')",
+        "perform to_json('{(1)}'::_scratch)",
+        """perform from jsonb_to_record('{"a": {"id": 1}}') as t (a scratch)""",
+        "select s into r from scratch s; perform to_json(r.s)",
+        "for r in select 1, scratch from scratch loop perform (r.scratch).id; end loop",
+        "select array_agg(s.*) as rows into r from scratch as s; perform to_json(r.rows)",
+        "r := (select s from scratch s); perform to_json(r)",
+    ],
+)
+def test_each_task_can_use_the_row_type_of_its_temporary_table(db, use):
+    define(db, f"{SCRATCH} {use};")
 
     work(db, db)
 
     assert_all_done(db)
+
+
+def test_a_row_type_that_went_with_a_failed_task_does_not_fail_all_later_ones(db):
+    db.execute(FIRST_TABLE)
+    define(db, f"{SCRATCH} perform to_json(row(n)::scratch), 1 / (n - 1);")
+
+    work(db, db)
+
+    assert TASKS in column(db, "select id from jobs.ledger")
+
+
+@pytest.mark.parametrize(
+    ("creation", "end"),
+    [
+        ("scratch (id int) on commit drop", ""),
+        ("scratch (id int primary key, place serial)", ""),
+        ("if not exists scratch (id int) on commit delete rows", ""),
+        ("scratch (id int)", "drop table scratch;"),
+        ("scratch (id int)", "for r in select s.id from scratch s loop perform r.id; end loop;"),
+    ],
+)
+def test_a_temporary_table_leaves_the_plans_of_other_statements(db, creation, end):
+    db.execute(FIRST_TABLE)
+    made = plans_made(db)
+    define(
+        db,
+        f"""create temporary table {creation}; insert into scratch values (n);
+        insert into jobs.ledger select id from scratch; perform jobs.planned(); {end}""",
+    )
+
+    work(db, db)
+
+    assert_all_done(db)
+    assert len(made) == 1
 
 
 @pytest.mark.parametrize(
@@ -189,6 +241,7 @@ def test_each_task_can_use_the_row_type_of_its_temporary_table(db):
         ("s text := $q$it's$q$; v scratch; t text := ''", "v := row(1)", True),
         ("v mood", "select 'calm' into v", True),
         ("v scratch%rowtype; i scratch.id%type", "select * into v from scratch; i := v.id", False),
+        ("v scratch%rowtype", "select * into v from scratch; perform to_json(v)", False),
     ],
 )
 def test_a_temporary_type_stays_if_a_variable_would_fail_without_it(

@@ -25,6 +25,17 @@ def column(db, query, *arguments):
     return [first for first, *_ in db.execute(query, arguments or None)]
 
 
+def plans_made(db):
+    """Return a list that grows whenever this session plans a call of ``jobs.planned()``."""
+    db.execute(
+        "create function jobs.planned() returns int language plpgsql immutable"
+        " as $$ begin raise notice 'planned'; return 1; end $$"
+    )
+    made = []
+    db.add_notice_handler(lambda notice: notice.message_primary == "planned" and made.append(1))
+    return made
+
+
 def is_drained(db):
     return value(db, "select not exists (table rdq.due) and not exists (table rdq.lease)")
 
