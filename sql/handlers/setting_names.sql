@@ -35,7 +35,7 @@ begin
       select unnest(array[r.ev_qual::text, r.ev_action::text])
       from pg_rewrite r
       join pg_class c on c.oid = r.ev_class
-      where not rdq._is_built_in(r.oid) and c.relnamespace <> to_regnamespace('rdq')
+      where not rdq._is_built_in(r.oid) and c.relnamespace <> 'rdq'::regnamespace
       union all
       select d.adbin::text from pg_attrdef d
       union all
@@ -69,7 +69,7 @@ as $$
   with routine as (
     select p.prosrc, p.prosqlbody, p.proargdefaults
     from pg_proc p
-    where not rdq._is_built_in(p.oid) and p.pronamespace <> to_regnamespace('rdq')
+    where not rdq._is_built_in(p.oid) and p.pronamespace <> 'rdq'::regnamespace
   ),
   expression (tree) as (
     select unnest(array[r.prosqlbody::text, r.proargdefaults::text]) from routine r
@@ -88,6 +88,7 @@ as $$
     union
     select rdq._dotted_strings(e.tree) from expression e where e.tree is not null
     union
-    select unnest(rdq._strings_of_relations())
+    -- Without the subquery, the planner would call it too, to estimate the rows.
+    select unnest((select rdq._strings_of_relations()))
   )
 $$;

@@ -37,12 +37,7 @@ begin
     end if;
   end;
   commit;
-  may_unlock := not rdq._holds_advisory_lock()
-    and pg_catalog.has_function_privilege('pg_catalog.pg_advisory_unlock_all()', 'execute');
   perform rdq.policies(queues), rdq._check_handlers(handlers), rdq._check_work(span), rdq._plan_with('');
-  settings := rdq._session_settings();
-  -- So the first task gets what all others get.
-  perform rdq._restore_settings(settings);
   commit;
   until := pg_catalog.clock_timestamp() + nullif(span, '0');
 
@@ -60,6 +55,16 @@ begin
     end if;
 
     call rdq._work_on_one(queues, handlers, runner, code_version, settings, handler, outcome, failure);
+    if outcome = 'DUE' then
+      -- Only now, because this reads all stored code and the server's lock table, and many calls find no task.
+      may_unlock := not rdq._holds_advisory_lock()
+        and pg_catalog.has_function_privilege('pg_catalog.pg_advisory_unlock_all()', 'execute');
+      settings := rdq._session_settings();
+      -- So the first task gets what all others get.
+      perform rdq._restore_settings(settings);
+      commit;
+      call rdq._work_on_one(queues, handlers, runner, code_version, settings, handler, outcome, failure);
+    end if;
     if outcome is null then
       exit when (span > '0') is not true and rdq.is_idle(queues);
       commit;
@@ -100,7 +105,7 @@ with its success, so it happens exactly once. Call it as a statement of its own,
 Errors: RD001, RD002, RD003, RD004, RD007, 2D000.';
 
 -- Claims a task, calls its handler and reports. The outcome is that of _call_handler(), LOST if the claim was lost before the
--- call, or null if no task was due.
+-- call, or null if no task was due. Without settings it only looks, and the outcome is DUE or null.
 create or replace procedure rdq._work_on_one(
   queues text[], handlers text, runner text, code_version text, settings jsonb, out handler text, out outcome text, out failure jsonb
 )
@@ -118,6 +123,12 @@ declare
   is_stale boolean;
 begin
   select c.* into task from rdq.claim(queues, runner, code_version => code_version) c;
+  if task.task_id is not null and settings is null then
+    -- So no lease runs while the caller reads the settings, and no task is blamed if that fails.
+    rollback;
+    outcome := 'DUE';
+    return;
+  end if;
   commit;
   if task.task_id is null then
     return;

@@ -3,7 +3,7 @@
 import pytest
 
 from rdq_runner.schema.migrate import migrate
-from tests.sql.handlers.workers import column
+from tests.sql.handlers.workers import column, value
 
 pytestmark = pytest.mark.usefixtures("jobs")
 
@@ -61,6 +61,23 @@ def test_a_setting_that_only_a_locked_tables_code_reads_reaches_every_handler(
     worker.execute(WORK)
 
     assert column(db, "select note from jobs.ledger order by id") == places
+
+
+@pytest.mark.parametrize(("tasks", "readings"), [(0, 0), (1, 1), (3, 1)])
+def test_a_call_reads_the_views_once_if_it_finds_a_task(db, queue, tasks, readings):
+    def calls():
+        db.execute("select pg_stat_force_next_flush()")
+        return value(db, "select pg_stat_get_function_calls('rdq._strings_of_relations'::regproc)")
+
+    for number in range(tasks):
+        queue.submit("book", id=number)
+    db.execute("set track_functions = pl")
+    before = calls() or 0
+
+    db.execute(WORK)
+
+    assert (calls() or 0) - before == readings
+    assert column(db, "select outcome from rdq.attempt") == ["SUCCEEDED"] * tasks
 
 
 def test_nothing_else_waits_for_a_table_of_the_application(database, connect, locked):
