@@ -1,9 +1,10 @@
 """What a user has granted or revoked by hand needs no second step after an upgrade."""
 
+import pytest
 from psycopg.conninfo import make_conninfo
 
 from rdq_runner import migrate
-from tests.runner.schema.releases import SEVENTH
+from tests.runner.schema.releases import LATEST, SEVENTH
 from tests.runner.schema.ways import as_superuser, dump, execute
 
 TABLES_WITH = """
@@ -22,9 +23,10 @@ WRAPPER = """
     end $$"""
 
 
-def test_roles_with_grants_of_their_own_go_on_after_an_upgrade(new_role, bare, release_of):
+@pytest.mark.parametrize("commit", [SEVENTH, LATEST])
+def test_roles_with_grants_of_their_own_go_on_after_an_upgrade(new_role, bare, release_of, commit):
     backup, partial, loader, blind, reader, definer, caller = (new_role() for _ in range(7))
-    release_of(SEVENTH).install(bare)
+    release_of(commit).install(bare)
     execute(
         superuser := as_superuser(bare),
         f"""{WRAPPER}; alter function jobs.try owner to {definer};

@@ -10,10 +10,10 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from rdq_runner.database.version import NEEDED_SCHEMA
 from rdq_runner.schema.migrate import MigrationError, migrate
 from rdq_runner.schema.uninstall import holdings, uninstall
+from tests.runner.schema.releases import LATEST, SEVENTH
 from tests.runner.schema.ways import execute, outlast, with_psql
 from tests.support.waiting import LONGEST_SECONDS
 
-RELEASE_0_6_0, RELEASE_0_7_0 = "000209fb", "75b5c95c"
 TIMEOUTS = ("lock_timeout", "statement_timeout", "transaction_timeout")
 IDLE_TIMEOUTS = ("idle_in_transaction_session_timeout", "idle_session_timeout")
 INDEX = "create index if not exists task_by_handler on rdq.task (handler);"
@@ -47,7 +47,7 @@ def impatient(installed, server):
     return make_conninfo(installed, options=" ".join(options))
 
 
-@pytest.mark.parametrize("commit", [RELEASE_0_6_0, RELEASE_0_7_0])
+@pytest.mark.parametrize("commit", [SEVENTH, LATEST])
 def test_a_release_is_upgraded_under_the_timeouts_of_its_database(bare, release_of, commit):
     release_of(commit).run(bare, "migrate")
     name = conninfo_to_dict(bare)["dbname"]
