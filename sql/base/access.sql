@@ -151,7 +151,7 @@ language sql immutable
 return '{_check_handlers, _find_handler, _arguments_of, _plan_call, _misfit, _as_jsonb, _as_text, _call_handler, _pass_on_cancel,
   _payload_failure, _sql_failure, _sql_stack, _is_built_in, _arguments_as_input, _as_input, _hstore_text, _cast_back,
   _convert, _is_convertible, _misfit_column, _input_settings, _input_headers, _set_input_settings,
-  _closing_commands, _close_others, _has_json_cast, _other_input, _plan_with, _has_time_literal}'::text[];
+  _closing_commands, _close_others, _has_json_cast, _other_input, _plan_with, _may_have_input_literal}'::text[];
 
 -- Defines the capabilities: which others each includes, and which functions and views it adds. `upkeep` is what
 -- workers, operators and servers have in common. A viewer has `_word_characters` because the `fingerprint` of 0.2.0 calls

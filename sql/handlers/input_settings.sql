@@ -72,22 +72,19 @@ create or replace function rdq._plan_with(settings text) returns void
 language plpgsql
 set search_path = pg_catalog, pg_temp
 as $$
-declare
-  planned_with constant text := coalesce(current_setting('rdq.planned_with', true), '');
-  -- These seldom differ, and their literals look like any other.
-  beyond_time constant text := 'lc_monetary|array_nulls|xmloption';
 begin
-  if planned_with = settings then
+  if coalesce(current_setting('rdq.planned_with', true), '') = settings then
     return;
-  elsif planned_with || settings ~ beyond_time or rdq._has_time_literal() then
+  elsif rdq._may_have_input_literal() then
     discard plans;
   end if;
   perform set_config('rdq.planned_with', settings, false);
 end
 $$;
 
--- Tells whether a function of the application may have a string that is a date, a time or an ambiguous interval.
-create or replace function rdq._has_time_literal() returns boolean
+-- Tells whether a function of the application may have a literal whose value depends on the input settings. Each such
+-- literal has a digit, or one of a few words. In doubt this is true: it does not pair quotes, nor read a dollar quote.
+create or replace function rdq._may_have_input_literal() returns boolean
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off
@@ -96,22 +93,16 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  -- To read more would take longer than to plan anew.
-  most_bytes constant integer := 400000;
-  quote constant text := E'(''|[$]\\w*[$])';
-  -- 09:00, 03/04/2022, April 3
-  anywhere constant text :=
-    E'\\d:\\d|\\d[-/.]\\w+[-/.]\\d|\\m(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*[-/., ]*\\d';
-  -- 20220403, -1 day 2 hours, today
-  at_start constant text := E'j?\\d[\\d .]{5}|-\\d[^'']*\\s\\d|(now|today|tomorrow|yesterday)\\M';
-  literal constant text := format(E'%s([^'';]*(%s)|[\\s{[("]*(%s))', quote, anywhere, at_start);
+  literal constant text := E'''[^'']*(\\d|\\m(now|today|tomorrow|yesterday|null)\\M)[^'']*''|[$](\\D\\w*)?[$]';
 begin
-  return (
-    with routine as materialized (
-      select p.prosrc from pg_proc p where not rdq._is_built_in(p.oid) and p.pronamespace <> 'rdq'::regnamespace
-    )
-    select (select sum(octet_length(r.prosrc)) > most_bytes from routine r) is true
-      or exists (select from routine r where r.prosrc ~* literal)
+  return exists (
+    select
+    from (
+      select p.prosrc from pg_proc p
+      where not rdq._is_built_in(p.oid) and p.pronamespace <> 'rdq'::regnamespace
+      offset 0
+    ) p
+    where p.prosrc ~* literal
   );
 end
 $$;

@@ -123,29 +123,26 @@ begin
 end
 $$;
 
--- Tells whether a statement in this code may use the row type of a table without the table. Both are in lower case.
+-- Tells whether this code may use the row type of a table; both are in lower case. Only two uses of its name certainly
+-- do not: as a table, such as "from lines l", and before a column, such as "lines.n".
 create or replace function rdq._uses_row_type(code text, table_name text) returns boolean
 language plpgsql immutable
 -- Runs with the settings of _type_uses().
 as $$
 declare
-  name constant text := E'(?:pg_temp[.])?"?_?' || regexp_replace(table_name, E'\\W', '.', 'g') || '"?';
-  names text;
-begin
-  if code ~ format(E'::\\s*%s(?!\\w)', name)  -- null::lines
-    or code ~ format(E'(\\mas|[(,]\\s*(\\w+|"[^"]+"))\\s+%s\\s*[),[]', name)  -- cast(x as lines), as t (line lines)
-    or code ~ format(E'[\\s(,=]%s\\s*''', name)  -- lines '(1)'
-  then
-    return true;
-  elsif code !~ E'\\m(record|cursor)\\M' then
-    return false;
-  end if;
-  -- A record takes on the type of a whole row, as in "select l into r from lines l".
-  select concat_ws('|', name, string_agg(alias[1], '|')) into names
-  from regexp_matches(code, format(E'\\W%s\\s+(?:as\\s+)?(\\w+)', name), 'g') alias;
-  return code ~ format(
-    E'(\\m(select|distinct|returning)\\s|[(,[])\\s*(%s)([.][*]\\s*[)]|\\s*[]),]|\\s+(as|from|into|order)\\M)', names
+  name constant text := '_?' || regexp_replace(table_name, E'\\W', '.', 'g');  -- with _, it is the array type
+  no_alias constant text := E'(?!(?:as|group|into|join|left|loop|on|order|select|set|values|where)\\M)';
+  as_table constant text := format(
+    E'\\m(?:analyze|exists|from|into|join|on|table|truncate|update)\\s+(?:pg_temp[.])?"?%s(?!\\w)"?%s',
+    name, E'(?:\\s+(?:as\\s+)?"?' || no_alias || E'(\\w+))?'
   );
+  names text := name;
+begin
+  -- A record takes on the type of a whole row, as in "select l into r from lines l". So aliases count too.
+  if code ~ E'\\m(record|cursor)\\M' then
+    select concat_ws('|', name, string_agg(alias[1], '|')) into names from regexp_matches(code, as_table, 'g') alias;
+  end if;
+  return regexp_replace(code, as_table, ' ', 'g') ~ format(E'(?<!\\w)(%s)(?!\\w|"?[.][\\w"])', names);
 end
 $$;
 

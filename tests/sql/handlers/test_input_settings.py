@@ -158,7 +158,7 @@ def test_a_row_with_money_is_read_in_the_locale_of_its_writer(db, connect, jobs)
 
 
 @pytest.mark.parametrize(
-    "literal", ["'2022-01-01 12:00'", "$t$20220101T120000$t$", "'Jan 1 2022 120000'"]
+    "literal", ["'2022-01-01 12:00'", "$t$20220101T120000$t$", "'01JAN2022 1200'"]
 )
 def test_no_plan_carries_a_literal_into_another_time_zone(db, queue, guard, literal):
     db.execute(f"""
@@ -205,7 +205,7 @@ def test_no_plan_carries_a_literal_of_a_task_to_its_caller(db, jobs, setting, ow
 )
 @pytest.mark.parametrize(
     ("literal", "zones"),
-    [("'5 minutes'", ["Asia/Tokyo", "Europe/Sofia"]), ("'09:00'", ["Asia/Tokyo"])],
+    [("'no time'", ["Asia/Tokyo", "Europe/Sofia"]), ("'09:00'", ["Asia/Tokyo"])],
     ids=["no time", "one zone"],
 )
 def test_plans_stay_unless_a_literal_may_change_its_value(db, jobs, call, literal, zones):

@@ -184,6 +184,11 @@ def test_the_caller_of_a_guard_can_read_what_its_calls_have_left(db):
         "for r in select 1, scratch from scratch loop perform (r.scratch).id; end loop",
         "select array_agg(s.*) as rows into r from scratch as s; perform to_json(r.rows)",
         "r := (select s from scratch s); perform to_json(r)",
+        "select s whole into r from scratch s; perform (r.whole).id",
+        'select "S" whole into r from scratch as "S"; perform (r.whole).id',
+        "select case when s.id > 0 then s end as x into r from scratch s; perform to_json(r.x)",
+        "select t into r from jobs.ledger, scratch t; perform to_json(r.t)",
+        "assert 'scratch'::regtype::text = 'scratch'",
     ],
 )
 def test_each_task_can_use_the_row_type_of_its_temporary_table(db, use):
@@ -211,6 +216,8 @@ def test_a_row_type_that_went_with_a_failed_task_does_not_fail_all_later_ones(db
         ("if not exists scratch (id int) on commit delete rows", ""),
         ("scratch (id int)", "drop table scratch;"),
         ("scratch (id int)", "for r in select s.id from scratch s loop perform r.id; end loop;"),
+        ("scratch (id int)", "for r in select * from scratch loop perform r.id; end loop;"),
+        ("scratch (id int)", "update scratch set id = 1 where scratch.id = n; analyze scratch;"),
     ],
 )
 def test_a_temporary_table_leaves_the_plans_of_other_statements(db, creation, end):
