@@ -78,14 +78,14 @@ class _Call:
     def __init__(self, source: object, work: GuardedWork, failure: Failure) -> None:
         self.is_settled = self.is_stored = False
         # A short wait is meant to spare the caller, who does not wait for this call.
-        self.deadline = time.monotonic() + max(work.patience or 0, outages.PATIENCE_SECONDS)
+        self._deadline = time.monotonic() + max(work.patience or 0, outages.PATIENCE_SECONDS)
         self._source, self._work, self._failure = source, work, failure
         self._loop, self._context = asyncio.get_running_loop(), copy_context()
-        self._is_left = self._is_taken_over = False
+        self._is_left = self._is_taken_over = self._is_alone = False
         self._may_go_on = asyncio.Event()
         work.on_outage = self._note_outage
         self._storing = outages.in_background(self._store(source))
-        self._storing.add_done_callback(lambda _: self._may_go_on.set())
+        self._storing.add_done_callback(self._note_end)
 
     async def wait(self, seconds: float) -> None:
         """Wait until the call is stored or meets an outage, and leave the rest to the standby."""
@@ -98,13 +98,29 @@ class _Call:
             if not self.is_settled:
                 _standbys[os.getpid()].add(self)
 
-    def take_over_if_stranded(self, spares: dict[Hashable, SpareConnection]) -> None:
-        """Go on in the current event loop, if the call cannot be stored in its caller's."""
-        is_stranded = self._storing.done() or self._storing.cancelling()
-        if (is_stranded or not self._loop.is_running()) and not self._is_taken_over:
-            self._is_taken_over = True
-            spare = spares[outages.source_key(self._source)]
-            self._storing = self._context.run(outages.in_background, self._store_on(spare))
+    def watch(self, spares: dict[Hashable, SpareConnection], stored_at: float) -> None:
+        """Go on in the current event loop if the caller's cannot, and end a try that hangs.
+
+        :param stored_at: when another call was last stored. A backlog that moves gets more time.
+        """
+        if not self._is_taken_over:
+            has_ended = self._storing.done() or self._storing.cancelling() or self._loop.is_closed()
+            if not (has_ended or self._loop.is_running()):
+                if threading.main_thread().is_alive():
+                    return  # as between two calls of run_until_complete
+                has_ended = True
+            if has_ended:
+                self._is_taken_over, self._deadline = True, max(self._deadline, time.monotonic())
+                spare = spares[outages.source_key(self._source)]
+                self._storing = self._context.run(outages.in_background, self._store_on(spare))
+        if time.monotonic() > max(self._deadline, stored_at) + CONNECT_SECONDS:
+            self.give_up(TimeoutError())
+
+    def leave_alone(self) -> None:
+        """Let it go on in its caller's event loop, without a standby."""
+        self._is_alone = True
+        if self._storing.done():
+            self._note_end(self._storing)
 
     def give_up(self, error: BaseException) -> None:
         """Log that the call is lost, and end its tries."""
@@ -113,6 +129,11 @@ class _Call:
             _log_lost(self._work, error)
         with suppress(RuntimeError):  # the loop is closed
             self._storing.get_loop().call_soon_threadsafe(self._storing.cancel)
+
+    def _note_end(self, _: object) -> None:
+        self._may_go_on.set()
+        if self._is_alone:
+            self.give_up(asyncio.CancelledError())
 
     def _note_outage(self) -> None:
         if not self._is_left and len(_standbys[os.getpid()].calls) >= MOST_WAITING:
@@ -126,7 +147,7 @@ class _Call:
                 await self._store(partial(spare.in_place_of, self._source))
 
     async def _store(self, source: object) -> None:
-        self._work.patience = max(self.deadline - time.monotonic(), 0)
+        self._work.patience = max(self._deadline - time.monotonic(), 0)
         try:
             task_id = await self._work.hand_over_async(source, self._failure)
         except Exception as error:
@@ -145,13 +166,17 @@ class _Standby:
         self._lock = threading.Lock()
 
     def add(self, call: _Call) -> None:
+        # A daemon thread that goes on cancelling calls must not keep its process from ending.
+        if threading.current_thread().daemon and not threading.main_thread().is_alive():
+            call.leave_alone()
+            return
         try:
             with self._lock:
                 if not self.calls:
                     threading.Thread(target=self._run, name="rdq-standby", daemon=False).start()
                 self.calls.append(call)
-        except RuntimeError as error:  # no thread can be started
-            call.give_up(error)
+        except RuntimeError:  # no thread can be started
+            call.leave_alone()
 
     def _run(self) -> None:
         # Not asyncio.run(), which would wait for a driver that hangs although it was cancelled.
@@ -159,22 +184,18 @@ class _Standby:
             with closing(asyncio.SelectorEventLoop()) as loop:
                 loop.set_default_executor(LastingExecutor(thread_name_prefix="rdq-standby"))
                 loop.run_until_complete(self._watch())
-        except Exception as error:  # such as a lack of file descriptors
+        except Exception:  # no file descriptor is free, or gevent allows no second event loop
             with self._lock:
                 calls, self.calls = self.calls, []
             for call in calls:
-                call.give_up(error)
+                call.leave_alone()
 
     async def _watch(self) -> None:
         spares: dict[Hashable, SpareConnection] = defaultdict(SpareConnection)
         stored_at = time.monotonic()
         while calls := self._unsettled():
             for call in calls:
-                # A last try that hangs must not hold up the exit, but a backlog that moves may.
-                if time.monotonic() > max(call.deadline, stored_at) + CONNECT_SECONDS:
-                    call.give_up(TimeoutError())
-                else:
-                    call.take_over_if_stranded(spares)
+                call.watch(spares, stored_at)
             await asyncio.sleep(outages.PAUSE_SECONDS)
             if any(call.is_stored for call in calls):
                 stored_at = time.monotonic()

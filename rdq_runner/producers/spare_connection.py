@@ -27,6 +27,7 @@ from rdq_runner.producers.libraries import (
 
 _PSYCOPG_POOL: Final = "psycopg_pool.AsyncConnectionPool"
 _ENGINE: Final = "sqlalchemy.ext.asyncio.AsyncEngine"
+_LIBRARIES: Final = ("psycopg_pool.", "sqlalchemy.")
 
 
 class SpareConnection:
@@ -91,9 +92,10 @@ def _lender_of(value: Any) -> object:
         return value.pool
     if is_instance(value, *SESSIONS, *SQLALCHEMY_CONNECTIONS):
         return source_of(value)
-    if isinstance(value, AbstractAsyncContextManager):
-        given = (each for each in getattr(value, "args", ()) if not isinstance(each, str))
-        return next(filter(database_of, given), None)
+    # A block of the application's own may take one pool, and lend a connection of another database.
+    maker = getattr(getattr(value, "func", None), "__module__", "")
+    if isinstance(value, AbstractAsyncContextManager) and maker.startswith(_LIBRARIES):
+        return getattr(value, "args", [None])[0]
     return None
 
 

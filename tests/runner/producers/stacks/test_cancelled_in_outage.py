@@ -1,11 +1,12 @@
 """In an outage, a cancelled call holds up nobody, and outlives its event loop and its pool."""
 
 import asyncio
+import os
 import signal
 import subprocess
 import sys
 import threading
-from contextlib import AsyncExitStack, ExitStack, contextmanager, suppress
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager, suppress
 from functools import partial
 
 import anyio
@@ -13,6 +14,7 @@ import psycopg
 import pytest
 from asgiref.sync import async_to_sync
 from psycopg.conninfo import make_conninfo
+from psycopg_pool import AsyncConnectionPool
 
 from rdq_runner import Handlers
 from rdq_runner.producers import cancelled_calls, outages
@@ -191,11 +193,34 @@ def test_it_outlives_the_loop_of_one_request_of_django(database, server, db):
     wait_until(lambda: kept(db) == 1)
 
 
-def test_it_outlives_a_loop_that_is_only_stopped(database, server, db):
+def test_it_stays_in_a_loop_that_has_only_paused(database, server, db):
+    def connect():  # it could make a pool, which would belong to this loop
+        loops.add(asyncio.get_running_loop())
+        return psycopg.AsyncConnection.connect(database)
+
+    loops, looks = set(), []
     with asyncio.Runner() as runner:
         with down(server, db):
-            runner.run(times_out(hanging(database)))
-        wait_until(lambda: kept(db) == 1)
+            runner.run(times_out(hanging(connect)))
+            [call] = cancelled_calls._standbys[os.getpid()].calls
+            watch = call.watch
+            call.watch = lambda *arguments: looks.append(watch(*arguments))
+            wait_until(lambda: len(looks) > 1)
+        runner.run(asyncio.to_thread(wait_until, lambda: kept(db) == 1))
+        assert loops == {runner.get_loop()}
+
+
+def test_a_block_that_takes_a_pool_is_not_taken_for_that_pool(database, server, db):
+    @asynccontextmanager
+    async def of_tenant(catalog):
+        async with await psycopg.AsyncConnection.connect(database) as connection:
+            yield connection
+
+    catalog = AsyncConnectionPool(make_conninfo(database, dbname="postgres"), open=False)
+    with down(server, db):
+        asyncio.run(times_out(hanging(lambda: of_tenant(catalog))))
+    wait_until(lambda: not standbys())
+    assert kept(db) == 1
 
 
 @pytest.mark.parametrize("kind", ASYNC_KINDS)
@@ -264,17 +289,56 @@ def test_a_call_that_the_outage_outlasts_is_logged_once(server_is, caplog, monke
     assert lost(caplog) == 1
 
 
-def test_a_standby_that_cannot_start_logs_its_calls_and_is_tried_again(
+def test_without_a_standby_a_call_lasts_as_long_as_its_loop(
     database, server, db, caplog, monkeypatch
 ):
-    with down(server, db):
-        with monkeypatch.context() as shortage:
-            shortage.setattr(cancelled_calls, "LastingExecutor", None)
+    async def story():
+        with down(server, db):
+            await times_out(hanging(database))
+            await asyncio.to_thread(wait_until, lambda: not standbys())
+        await asyncio.to_thread(wait_until, lambda: kept(db) == 1)
+
+    with monkeypatch.context() as shortage:
+        shortage.setattr(cancelled_calls, "LastingExecutor", None)
+        asyncio.run(story())
+        with down(server, db):
             asyncio.run(times_out(hanging(database)))
             wait_until(lambda: lost(caplog) == 1)
+    with down(server, db):
         asyncio.run(times_out(hanging(database)))
-    wait_until(lambda: kept(db) and not standbys())
+    wait_until(lambda: kept(db) == 2 and not standbys())
     assert lost(caplog) == 1
+
+
+POLLER = """
+import asyncio, contextlib, threading
+from rdq_runner import Handlers
+from rdq_runner.producers import outages
+
+outages.PATIENCE_SECONDS = 1
+has_polled = threading.Event()
+
+async def refuse():
+    raise ConnectionRefusedError
+
+@Handlers().function("h", queue="q", connection=refuse)
+async def hang() -> None:
+    await asyncio.Event().wait()
+
+async def poll():
+    while True:
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(hang(), 0.05)
+        has_polled.set()
+
+threading.Thread(target=asyncio.run, args=[poll()], daemon=True).start()
+has_polled.wait()
+"""
+
+
+def test_a_daemon_thread_that_goes_on_cancelling_does_not_keep_its_process():
+    command = [sys.executable, "-c", POLLER]
+    assert subprocess.run(command, capture_output=True, timeout=LONGEST_SECONDS).returncode == 0
 
 
 PROGRAM = """
