@@ -413,8 +413,9 @@ class Handlers(Mapping[str, Handler]):
           have left them. A callback and a child process leave none, and a timeout may leave none.
         - Unless the attempt has succeeded, its connections and sessions are left out, so that a
           hook cannot commit half of its work. That is each variable whose value has a method
-          ``commit`` or ``rollback``, or leads to one within two items or attributes. Sentry's
+          ``commit`` or ``rollback``, or leads to one within three items or attributes. Sentry's
           scope stays. Give a request id a variable of its own, and look up no session by it.
+        - The connection that rdq lends to a transactional handler is left out after a success too.
         - An exception of a hook is logged by its type, and changes nothing else.
 
         :raises TypeError: `hook` is not such a function.

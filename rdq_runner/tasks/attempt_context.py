@@ -4,6 +4,7 @@ Its `Task` carries both, so they are freed even if no report comes.
 """
 
 import gc
+from collections.abc import Callable
 from contextlib import suppress
 from contextvars import Context, copy_context
 from types import FunctionType, ModuleType
@@ -11,8 +12,8 @@ from typing import Final
 
 from rdq_runner.tasks.task import Task, state_of
 
-# As in `state.connections["default"]`. Much further, a request leads to its whole application.
-_STEPS_TO_CONNECTION: Final = 2
+# Enough for Starlette's `request.state.db`. Further on, a request leads to its whole application.
+_STEPS_TO_CONNECTION: Final = 3
 
 
 def keep_context(task: Task) -> None:
@@ -26,27 +27,20 @@ def context_of(task: Task) -> Context:
     return Context() if kept is None else kept.copy()
 
 
-def without_transactions(context: Context) -> Context:
-    """Return a copy without the variables that are, or hold, a connection or a session.
-
-    That of a failed attempt may have half of its writes, and a hook's commit would keep them.
-    """
+def without(context: Context, is_unsafe: Callable[[type], bool]) -> Context:
+    """Return a copy without the variables that are, or hold, an object of an unsafe type."""
     rest = Context()
     for variable, value in context.items():
-        if not any(map(_can_end_transaction, _types_within_reach(value))):
+        if not any(map(is_unsafe, _types_within_reach(value))):
             rest.run(variable.set, value)
     return rest
 
 
-def _can_end_transaction(kind: type) -> bool:
-    return any(callable(getattr(kind, name, None)) for name in ("commit", "rollback"))
-
-
 def _types_within_reach(value: object) -> set[type]:
-    reached, kinds = [value], {type(value)}
+    reached, kinds = {id(value): value}, {type(value)}
     for _ in range(_STEPS_TO_CONNECTION):
-        reached = [part for whole in reached for part in _parts(whole)]
-        kinds.update(map(type, reached))
+        reached = {id(part): part for whole in reached.values() for part in _parts(whole)}
+        kinds.update(map(type, reached.values()))
     return kinds
 
 

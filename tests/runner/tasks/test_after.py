@@ -14,6 +14,7 @@ import sentry_sdk
 from django.utils.functional import SimpleLazyObject
 from sentry_sdk.transport import Transport
 from sqlalchemy.orm import Session
+from starlette.requests import Request
 
 from rdq_runner import Handlers, Runner, Snooze, Task, Transient
 from rdq_runner.worker import after_hooks
@@ -156,9 +157,10 @@ class Wrapper(Plain):
 def test_only_after_a_success_does_a_hook_get_connections_and_sessions(rdq, db, end):
     scope, evaluated = sentry_sdk.Scope(), []
     scope.set_extra("connection", db)
+    (request := Request({"type": "http"})).state.db = Session()
     risky = [db, db.cursor(), Session(), {"db": db}, [db], (1, db), Slotted(db), Plain(db)]
     risky += [SimpleNamespace(db=db), Wrapper(db), {"db": Wrapper(db)}]
-    risky += [Plain({"default": db}), Slotted(Plain(Session())), [{"db": db}]]
+    risky += [Plain({"default": db}), Slotted(Plain(Session())), [{"db": db}], request]
     harmless = ["request 7", None, scope, {"commit": 1}, SimpleNamespace(commit="75b5c95c"), Plain]
     harmless += [SimpleLazyObject(lambda: evaluated.append(1)), {"scope": scope}]
     variables = {ContextVar("any"): value for value in risky + harmless}
@@ -177,6 +179,21 @@ def test_only_after_a_success_does_a_hook_get_connections_and_sessions(rdq, db, 
     rdq.run_one(handlers)
     assert seen == [*map(id, harmless if end else risky + harmless)]
     assert not evaluated
+
+
+def test_after_a_success_a_hook_does_not_get_the_connection_that_rdq_has_lent(rdq, db):
+    handlers, seen = Handlers(), []
+    lent, own = ContextVar("lent", default=None), ContextVar("own", default=None)
+    handlers.after(lambda *_: seen.append((lent.get(), own.get())))
+
+    @handlers.handler("h", transactional=True)
+    def leave(task, connection):
+        lent.set(connection)
+        own.set(db)
+
+    rdq.submit("q", "h", "")
+    with Runner(rdq.dsn, queues=["q"], handlers=handlers):
+        assert wait_until(lambda: seen) == [(None, db)]
 
 
 def test_a_hook_does_not_get_what_a_hook_around_has_reset(rdq):
