@@ -55,7 +55,8 @@ def test_roles_with_grants_of_their_own_go_on_after_an_upgrade(new_role, bare, r
         for role in (backup, partial, blind)
     )
     assert every - most == {("token",)}
-    assert {("task",), ("saved_value",)} <= every - without_payloads
+    assert ("task",) in every - without_payloads
+    assert (("saved_value",) in without_payloads) == (commit != SEVENTH)  # granted, or new
     # As in the dump of the data.
     restore = "select setval('rdq.horizon_era', 1, false), setval('rdq.horizon_time', 1, false)"
     assert execute(make_conninfo(bare, options=f"-c role={loader}"), restore) == [(1, 1)]
