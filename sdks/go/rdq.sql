@@ -7,17 +7,19 @@ do $rdq_install$
 declare
   ours constant jsonb := jsonb_build_object(
     'check_function_bodies', 'off', 'standard_conforming_strings', 'on',
-    'client_min_messages', 'warning', 'lock_timeout', '5s', 'role', current_setting('role')
-  );
+    'client_min_messages', 'warning', 'lock_timeout', '5s', 'role', current_setting('role'),
+    'statement_timeout', '0'
+  ) || case when current_setting('transaction_timeout', true) is null
+    then '{}' else '{"transaction_timeout": "0"}' end::jsonb;
   theirs constant jsonb :=
     (select jsonb_object_agg(name, current_setting(name)) from jsonb_object_keys(ours) name);
   installed text := '0';
   detail text;
   hint text;
 begin
-  perform set_config('lock_timeout', '1min', true);
+  perform set_config(key, value, true) from jsonb_each_text(ours || '{"lock_timeout": "1min"}');
   perform pg_advisory_xact_lock(hashtextextended('rdq_migrations', 0));
-  perform set_config(key, value, true) from jsonb_each_text(ours);
+  perform set_config('lock_timeout', ours ->> 'lock_timeout', true);
   -- A role that may not ask goes on to the first file, which names the owner.
   if exists (
     select from pg_proc p
@@ -28,7 +30,7 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.32', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.33', 'dev', '-1.') || '.0', '.')::integer[]
   then
     set local rdq.upgrade_tables = '{}';
     set local rdq.upgrade_functions = on;
@@ -51,6 +53,15 @@ begin
 -- and rdq.upgrade_functions is on if it loads the functions. Then it need not list the tables of a release's missing steps.
 --
 -- Settings and locks end with the transaction, so all of this works behind a transaction pooler.
+
+-- The timeouts of the database are meant for an application's statements. Each wait below has a limit of its own.
+do $$
+begin
+  perform set_config(s.name, '0', true)
+  from unnest('{statement_timeout,transaction_timeout}'::text[]) s (name)
+  where current_setting(s.name, true) is not null;  -- the second exists from PostgreSQL 17 on
+end
+$$;
 
 do $$
 declare
@@ -2369,7 +2380,7 @@ $$;
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.32';
+return '0.2.33';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
@@ -4280,12 +4291,12 @@ create or replace function rdq._dead_reasons() returns text[]
 language sql immutable parallel safe
 return '{EXHAUSTED,PERMANENT,AMBIGUOUS,DEADLINE,VANISHED,UNROUTABLE,CANCELLED,BEHIND,DEAD_LETTERED}'::text[];
 
--- Tells whether an attempt that did not succeed may have had its effect. A callback that was sent twice fails as
--- AMBIGUOUS, unless the answer is a 409, which says that its first request is still running (engine/resend.sql).
+-- Tells whether an attempt that did not succeed may have had its effect. A callback that was sent twice has the
+-- class of its second answer, and nobody knows what became of its first request (engine/resend.sql).
 create or replace function rdq._leaves_doubt(outcome text, error_class text, error_type text, detail jsonb)
 returns boolean
 language sql immutable parallel safe
-return outcome = 'LEASE_EXPIRED' or error_class = 'AMBIGUOUS' or error_type = 'http.409' and detail ? 'resent';
+return outcome = 'LEASE_EXPIRED' or error_class = 'AMBIGUOUS' or error_type like 'http.%' and detail ? 'resent';
 
 -- Tells whether only a person may repeat the work after such a failure, even if the attempt was outside the budget.
 create or replace function rdq._forbids_repeat(error_class text, ambiguous_attempts integer) returns boolean
@@ -38391,13 +38402,19 @@ create or replace function rdq._drop_temporary(kept oid[]) returns void
 language plpgsql
 as $$
 declare
+  uses record;
   problem text;
 begin
   if rdq._temporary_objects() <@ kept then
     return;
   end if;
-  -- Then all stay, because a table may need its sequence or the type of a column.
-  problem := 'a PL/pgSQL variable has the type ' || rdq._pinned_type(kept);
+  uses := rdq._type_uses(kept);
+  -- Only then, because planning rdq's own statements anew costs as much as several tasks.
+  if uses.is_planned and uses.pinned is null then
+    discard plans;
+  end if;
+  -- With a pinned type all stay, because a table may need its sequence or the type of a column.
+  problem := 'a PL/pgSQL variable has the type ' || uses.pinned;
   if problem is null and rdq._try_to_drop(kept) is not null then
     problem := rdq._try_to_drop_as_owner(kept);
   end if;
@@ -38409,10 +38426,15 @@ begin
 end
 $$;
 
--- Returns a temporary type or table that is not kept, but that a function needs for the rest of the session; or null.
--- PL/pgSQL looks up the type of a variable once, and no command makes it forget. Only a row that is never assigned as a
--- whole outlives its type. No catalogue has the variables, so this reads the declarations.
-create or replace function rdq._pinned_type(kept oid[]) returns text
+-- Says what dropping the temporary types and tables that are not kept would break. No catalogue has the variables and
+-- the cached plans of functions, so this reads their code.
+--
+--   pinned      a type that a function needs for the rest of the session, or null. PL/pgSQL looks up the type of a
+--               variable once, and no command makes it forget. Only a row that is never assigned as a whole outlives
+--               its type.
+--   is_planned  whether a plan may hold the oid of such a type. PostgreSQL renews a plan that reads a dropped table,
+--               but not one that has only its row type.
+create or replace function rdq._type_uses(kept oid[], out pinned text, out is_planned boolean)
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off
@@ -38429,36 +38451,69 @@ declare
   declaration constant text :=
     E'^\\s*(\\w+|"[^"]+")\\s+(?:constant\\s+)?(?:pg_temp[.])?"?(\\w+)\\M"?(?:%rowtype)?\\s*([^.%"\\s].*)?$';
   leftover record;
+  code text;
+  variable text[];
 begin
+  is_planned := false;
   for leftover in
-    select t.typname, t.typtype
+    select t.typname, lower(t.typname) as name, t.typtype, t.oid <> o.id as is_table
     from unnest(rdq._temporary_objects()) o (id)
     join pg_type t on t.oid = coalesce((select c.reltype from pg_class c where c.oid = o.id), o.id)
     where o.id <> all (kept)
   loop
-    if exists (
-      select
+    -- Any other type also reaches a plan unnamed, as that of a column.
+    is_planned := is_planned or not leftover.is_table;
+    for code in
+      select distinct regexp_replace(lower(p.prosrc), ignored, ' ', 'g')
       from (
         select p.prosrc from pg_proc p
         where not rdq._is_built_in(p.oid) and p.pronamespace not in ('rdq'::regnamespace, pg_my_temp_schema())
         offset 0
       ) p
       cross join unnest(array[comments, comments_and_strings]) ignored
-      cross join regexp_replace(lower(p.prosrc), ignored, ' ', 'g') code
-      cross join regexp_matches(code, declare_section, 'g') section
-      cross join string_to_table(section[1], ';') line
-      cross join regexp_match(line, declaration) parts
-      where strpos(lower(p.prosrc), lower(leftover.typname)) > 0 and case
-        when parts[2] = '_' || lower(leftover.typname) then true  -- the name of its array type
-        when parts[2] is distinct from lower(leftover.typname) then false
-        when leftover.typtype <> 'c' or parts[3] is not null or starts_with(parts[1], '"') then true
-        else code ~ (E'[\\s;.]' || parts[1] || E'\\s*:?=')
-      end
-    ) then
-      return leftover.typname;
-    end if;
+      where strpos(lower(p.prosrc), leftover.name) > 0
+    loop
+      for variable in
+        select parts
+        from regexp_matches(code, declare_section, 'g') section
+        cross join string_to_table(section[1], ';') line
+        cross join regexp_match(line, declaration) parts
+        where parts[2] in (leftover.name, '_' || leftover.name)  -- the second is the name of its array type
+      loop
+        if variable[2] <> leftover.name or leftover.typtype <> 'c' or variable[3] is not null
+          or starts_with(variable[1], '"') or code ~ (E'[\\s;.]' || variable[1] || E'\\s*:?=')
+        then
+          pinned := leftover.typname;
+          return;
+        end if;
+        is_planned := true;
+      end loop;
+      is_planned := is_planned or rdq._uses_row_type(code, leftover.name);
+    end loop;
   end loop;
-  return null;
+end
+$$;
+
+-- Tells whether this code may use the row type of a table; both are in lower case. Only two uses of its name certainly
+-- do not: as a table, such as "from lines l", and before a column, such as "lines.n".
+create or replace function rdq._uses_row_type(code text, table_name text) returns boolean
+language plpgsql immutable
+-- Runs with the settings of _type_uses().
+as $$
+declare
+  name constant text := '_?' || regexp_replace(table_name, E'\\W', '.', 'g');  -- with _, it is the array type
+  no_alias constant text := E'(?!(?:as|group|into|join|left|loop|on|order|select|set|values|where)\\M)';
+  as_table constant text := format(
+    E'\\m(?:analyze|exists|from|into|join|on|table|truncate|update)\\s+(?:pg_temp[.])?"?%s(?!\\w)"?%s',
+    name, E'(?:\\s+(?:as\\s+)?"?' || no_alias || E'(\\w+))?'
+  );
+  names text := name;
+begin
+  -- A record takes on the type of a whole row, as in "select l into r from lines l". So aliases count too.
+  if code ~ E'\\m(record|cursor)\\M' then
+    select concat_ws('|', name, string_agg(alias[1], '|')) into names from regexp_matches(code, as_table, 'g') alias;
+  end if;
+  return regexp_replace(code, as_table, ' ', 'g') ~ format(E'(?<!\\w)(%s)(?!\\w|"?[.][\\w"])', names);
 end
 $$;
 
@@ -38482,10 +38537,6 @@ begin
         select from pg_depend i where (i.classid, i.objid, i.objsubid, i.deptype) = (d.classid, d.objid, 0, 'i')
       )
   loop
-    if leftover.classid in ('pg_type'::regclass, 'pg_class'::regclass) then
-      -- PostgreSQL would keep the handler's plans, which name the dropped type or row type by its oid.
-      discard plans;
-    end if;
     named := pg_identify_object(leftover.classid, leftover.objid, 0);
     continue when named.identity is null;  -- it went with an earlier one
     begin
@@ -38718,17 +38769,58 @@ exception when others then
 end
 $$;
 
--- Discards the session's plans, unless they were made with these input settings; '' stands for the session's own. A
--- plan keeps the values of its literals, so '09:00' would stay in the time zone of an earlier task.
+-- Returns the input settings that are no longer those of these _input_headers(), with their values; '' for none.
+create or replace function rdq._other_input(headers jsonb) returns text
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  return (
+    select coalesce(string_agg(s.key || '=' || current_setting(s.key), ';'), '')
+    from jsonb_each_text((headers ->> 'rdq_settings')::jsonb) s
+    where s.value <> current_setting(s.key)
+  );
+end
+$$;
+
+-- Makes the session's plans fit for a result of _other_input(). A plan keeps the values of its literals, so '09:00'
+-- would stay in the time zone of an earlier task. Discarding the plans costs as much as several tasks.
 create or replace function rdq._plan_with(settings text) returns void
 language plpgsql
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-  if coalesce(current_setting('rdq.planned_with', true), '') <> settings then
+  if coalesce(current_setting('rdq.planned_with', true), '') = settings then
+    return;
+  elsif rdq._may_have_input_literal() then
     discard plans;
-    perform set_config('rdq.planned_with', settings, false);
   end if;
+  perform set_config('rdq.planned_with', settings, false);
+end
+$$;
+
+-- Tells whether a function of the application may have a literal whose value depends on the input settings. Each such
+-- literal has a digit, or one of a few words. In doubt this is true: it does not pair quotes, nor read a dollar quote.
+create or replace function rdq._may_have_input_literal() returns boolean
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  literal constant text := E'''[^'']*(\\d|\\m(now|today|tomorrow|yesterday|null)\\M)[^'']*''|[$](\\D\\w*)?[$]';
+begin
+  return exists (
+    select
+    from (
+      select p.prosrc from pg_proc p
+      where not rdq._is_built_in(p.oid) and p.pronamespace <> 'rdq'::regnamespace
+      offset 0
+    ) p
+    where p.prosrc ~* literal
+  );
 end
 $$;
 
@@ -38769,7 +38861,7 @@ begin
       select unnest(array[r.ev_qual::text, r.ev_action::text])
       from pg_rewrite r
       join pg_class c on c.oid = r.ev_class
-      where not rdq._is_built_in(r.oid) and c.relnamespace <> to_regnamespace('rdq')
+      where not rdq._is_built_in(r.oid) and c.relnamespace <> 'rdq'::regnamespace
       union all
       select d.adbin::text from pg_attrdef d
       union all
@@ -38803,7 +38895,7 @@ as $$
   with routine as (
     select p.prosrc, p.prosqlbody, p.proargdefaults
     from pg_proc p
-    where not rdq._is_built_in(p.oid) and p.pronamespace <> to_regnamespace('rdq')
+    where not rdq._is_built_in(p.oid) and p.pronamespace <> 'rdq'::regnamespace
   ),
   expression (tree) as (
     select unnest(array[r.prosqlbody::text, r.proargdefaults::text]) from routine r
@@ -38822,7 +38914,8 @@ as $$
     union
     select rdq._dotted_strings(e.tree) from expression e where e.tree is not null
     union
-    select unnest(rdq._strings_of_relations())
+    -- Without the subquery, the planner would call it too, to estimate the rows.
+    select unnest((select rdq._strings_of_relations()))
   )
 $$;
 
@@ -38902,12 +38995,7 @@ begin
     end if;
   end;
   commit;
-  may_unlock := not rdq._holds_advisory_lock()
-    and pg_catalog.has_function_privilege('pg_catalog.pg_advisory_unlock_all()', 'execute');
   perform rdq.policies(queues), rdq._check_handlers(handlers), rdq._check_work(span), rdq._plan_with('');
-  settings := rdq._session_settings();
-  -- So the first task gets what all others get.
-  perform rdq._restore_settings(settings);
   commit;
   until := pg_catalog.clock_timestamp() + nullif(span, '0');
 
@@ -38925,6 +39013,16 @@ begin
     end if;
 
     call rdq._work_on_one(queues, handlers, runner, code_version, settings, handler, outcome, failure);
+    if outcome = 'DUE' then
+      -- Only now, because this reads all stored code and the server's lock table, and many calls find no task.
+      may_unlock := not rdq._holds_advisory_lock()
+        and pg_catalog.has_function_privilege('pg_catalog.pg_advisory_unlock_all()', 'execute');
+      settings := rdq._session_settings();
+      -- So the first task gets what all others get.
+      perform rdq._restore_settings(settings);
+      commit;
+      call rdq._work_on_one(queues, handlers, runner, code_version, settings, handler, outcome, failure);
+    end if;
     if outcome is null then
       exit when (span > '0') is not true and rdq.is_idle(queues);
       commit;
@@ -38965,7 +39063,7 @@ with its success, so it happens exactly once. Call it as a statement of its own,
 Errors: RD001, RD002, RD003, RD004, RD007, 2D000.';
 
 -- Claims a task, calls its handler and reports. The outcome is that of _call_handler(), LOST if the claim was lost before the
--- call, or null if no task was due.
+-- call, or null if no task was due. Without settings it only looks, and the outcome is DUE or null.
 create or replace procedure rdq._work_on_one(
   queues text[], handlers text, runner text, code_version text, settings jsonb, out handler text, out outcome text, out failure jsonb
 )
@@ -38983,6 +39081,12 @@ declare
   is_stale boolean;
 begin
   select c.* into task from rdq.claim(queues, runner, code_version => code_version) c;
+  if task.task_id is not null and settings is null then
+    -- So no lease runs while the caller reads the settings, and no task is blamed if that fails.
+    rollback;
+    outcome := 'DUE';
+    return;
+  end if;
   commit;
   if task.task_id is null then
     return;
@@ -39001,7 +39105,7 @@ begin
   if task.headers ? 'rdq_settings' then
     callers_input := rdq._input_headers();
     failure := rdq._set_input_settings(task.headers ->> 'rdq_settings');
-    other_input := coalesce(nullif(rdq._input_headers(), callers_input)::text, '');
+    other_input := rdq._other_input(callers_input);
   end if;
   perform rdq._plan_with(other_input);
   if failure is null then
@@ -39021,6 +39125,10 @@ begin
   perform pg_catalog.set_config('role', settings ->> 'role', false);
   -- An open cursor would keep its table from being dropped.
   perform rdq._restore_settings(settings), rdq._close_others(callers_commands), rdq._drop_temporary(callers_objects);
+  -- A plan has outlived a type, as when a temporary table went with a failed task. It would fail every further task.
+  if failure ->> 'type' in ('sql.XX000', 'sql.42704', 'sql.42804') then
+    discard plans;
+  end if;
   -- The reset has cleared what _plan_with() noted. The tasks of one import should not each be planned anew.
   perform pg_catalog.set_config('rdq.planned_with', other_input, false) where other_input <> '';
 
@@ -39167,10 +39275,15 @@ begin
     writes := case when outcome = 'SUCCEEDS' then rdq._rows_between(before, after) end;
     return next;
   end loop;
+  perform rdq._plan_with('');
   -- Frees the locks on the tables that were only read. The rows that were returned stay.
   raise sqlstate 'RDUND';
-exception when sqlstate 'RDUND' then
-  null;
+exception
+  when sqlstate 'RDUND' then
+    null;
+  when others or query_canceled then
+    discard plans;  -- they may have been made with the input settings of a task
+    raise;
 end
 $$;
 
@@ -39221,7 +39334,7 @@ as $$
 declare
   task constant record := rdq._task_to_rehearse(task_id, patch);
   callers_input constant jsonb := rdq._input_headers();
-  has_other_input boolean;
+  other_input text;
 begin
   if task.payload is null then
     outcome := 'REDACTED';
@@ -39232,11 +39345,8 @@ begin
     outcome := 'FAILS';
     return;
   end if;
-  -- For the reason that _plan_with() gives.
-  has_other_input := rdq._input_headers() <> callers_input;
-  if has_other_input then
-    discard plans;
-  end if;
+  other_input := rdq._other_input(callers_input);
+  perform rdq._plan_with(other_input);
   -- This changes nothing. But a rollback restores which constraints are deferred only if its own block has said "set constraints".
   set constraints rdq.task_pkey immediate;
   select a.outcome, a.failure into outcome, failure
@@ -39244,9 +39354,8 @@ begin
   -- Undoes the handler's work and settings, and frees its locks. Variables keep their values.
   raise sqlstate 'RDUND';
 exception when sqlstate 'RDUND' then
-  if has_other_input then
-    discard plans;
-  end if;
+  -- The rollback has undone what _plan_with() noted, but not the plans.
+  perform pg_catalog.set_config('rdq.planned_with', other_input, false);
 end
 $$;
 
@@ -47821,7 +47930,7 @@ language sql immutable
 return '{_check_handlers, _find_handler, _arguments_of, _plan_call, _misfit, _as_jsonb, _as_text, _call_handler, _pass_on_cancel,
   _payload_failure, _sql_failure, _sql_stack, _is_built_in, _arguments_as_input, _as_input, _hstore_text, _cast_back,
   _convert, _is_convertible, _misfit_column, _input_settings, _input_headers, _set_input_settings,
-  _closing_commands, _close_others, _has_json_cast}'::text[];
+  _closing_commands, _close_others, _has_json_cast, _other_input, _plan_with, _may_have_input_literal}'::text[];
 
 -- Defines the capabilities: which others each includes, and which functions and views it adds. `upkeep` is what
 -- workers, operators and servers have in common. A viewer has `_word_characters` because the `fingerprint` of 0.2.0 calls
@@ -47843,7 +47952,7 @@ as $$
         withhold, letters_to_review, review_letters, left_out, source_groups, group_warnings,
         work, _work_on_one, _sql_runner, _check_work, _upkeep_and_warn, _session_settings, _setting_names, _restore_settings,
         _statement_timeout, _dotted_strings, _holds_advisory_lock, _temporary_objects, _drop_temporary, _try_to_drop,
-        _try_to_drop_as_owner, _pinned_type, _plan_with, _strings_of_relations}' || rdq._handler_functions()),
+        _try_to_drop_as_owner, _type_uses, _uses_row_type, _strings_of_relations}' || rdq._handler_functions()),
     ('viewer', '{viewer}',
       '{version, revision, my_access, tasks, queues, queue_settings, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
         dead_letter_trends, code_versions, cause_notes, redrive_progress, redrive_outlook, redrive_slow_start, cause_name, fix_evidence, cause_standing,
@@ -48239,7 +48348,7 @@ $$;
 $rdq_files$;
   end if;
   perform set_config(key, value, true) from jsonb_each_text(theirs);
-exception when others then
+exception when others or query_canceled then
   -- The error is raised anew, because its context would quote all files.
   get stacked diagnostics detail = pg_exception_detail, hint = pg_exception_hint;
   if sqlstate = '55P03' and hint = '' then
