@@ -7,7 +7,6 @@ import subprocess
 from contextlib import suppress
 from importlib.metadata import requires, version
 from pathlib import Path
-from threading import Event
 
 import pytest
 import uvloop
@@ -18,19 +17,38 @@ from tests.runner.callbacks.receivers import answer
 from tests.support.waiting import LONGEST_SECONDS, wait_until
 
 LARGE = 20_000_000
+# aiohttp hands this much to asyncio at once, and small buffers of the kernel cannot hold it.
+ONE_WRITE = 50_000
+SMALL_BUFFER = 4096
 
 
 @pytest.fixture
 def sockets(monkeypatch):
-    """The sockets that callbacks have opened."""
+    """The sockets that callbacks have opened. Each has a small buffer."""
     opened, initialize = [], socket.socket.__init__
 
     def note(self, *arguments):
         initialize(self, *arguments)
+        self.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SMALL_BUFFER)
         opened.append(self)
 
     monkeypatch.setattr(connections.Socket, "__init__", note)
     return opened
+
+
+@pytest.fixture
+def listener():
+    """A socket that accepts and reads only when the test does, and has a small buffer."""
+    with socket.socket() as bound:
+        bound.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, SMALL_BUFFER)
+        bound.bind(("127.0.0.1", 0))
+        bound.listen()
+        bound.settimeout(LONGEST_SECONDS)
+        yield bound
+
+
+def url_of(listener):
+    return f"http://127.0.0.1:{listener.getsockname()[1]}/"
 
 
 @pytest.fixture
@@ -79,38 +97,30 @@ def test_a_frozen_receiver_keeps_no_socket_of_an_attempt_that_has_ended(
 
 @pytest.mark.parametrize("status", [202, 303])
 def test_a_receiver_that_reads_only_after_its_success_gets_all_that_was_written(
-    queue, start, receive, status
+    queue, start, listener, sockets, status
 ):
-    def read_late(request, connection):
-        answer(status)(request, connection)
-        has_succeeded.wait()
-        with connection.makefile("rb") as rest:
-            endings.append(rest.read()[-3:])
-
-    has_succeeded, endings = Event(), []
     rules = [{"status": "303", "class": "SUCCEEDED"}]
-    queue.set_endpoint(receive(read_late, reads_bodies=False).url, timeout="1 hour", rules=rules)
+    queue.set_endpoint(url_of(listener), timeout="1 hour", rules=rules)
     start()
-    queue.wait_for("SUCCEEDED", queue.send(b"x" * 900_000 + b"end"))
-    has_succeeded.set()
-    assert wait_until(lambda: endings) == [b"end"]
+    task = queue.send(b"x" * ONE_WRITE + b"end")
+    with listener.accept()[0] as connection:
+        wait_until(lambda: sockets[0].is_behind and connection.recv(1))
+        connection.sendall(b"HTTP/1.1 %d Early\r\nContent-Length: 0\r\n\r\n" % status)
+        queue.wait_for("SUCCEEDED", task)
+        with connection.makefile("rb") as rest:
+            assert rest.read().endswith(b"end")
 
 
 @pytest.mark.parametrize("size", [1_000_000, LARGE])
-def test_a_request_that_has_timed_out_is_not_completed_later(queue, start, size):
-    with socket.socket() as frozen:
-        frozen.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-        frozen.bind(("127.0.0.1", 0))
-        frozen.listen()
-        queue.alter(max_attempts=1, max_payload_bytes=LARGE)
-        queue.set_endpoint(f"http://127.0.0.1:{frozen.getsockname()[1]}/", timeout="1 second")
-        start()
-        queue.wait_for("DEAD", queue.send(b"x" * size))
-        frozen.settimeout(LONGEST_SECONDS)
-        received = 0
-        with suppress(ConnectionError, TimeoutError), frozen.accept()[0] as thawed:
-            while data := thawed.recv(size):
-                received += len(data)
+def test_a_request_that_has_timed_out_is_not_completed_later(queue, start, listener, size):
+    queue.alter(max_attempts=1, max_payload_bytes=LARGE)
+    queue.set_endpoint(url_of(listener), timeout="1 second")
+    start()
+    queue.wait_for("DEAD", queue.send(b"x" * size))
+    received = 0
+    with suppress(ConnectionError, TimeoutError), listener.accept()[0] as thawed:
+        while data := thawed.recv(size):
+            received += len(data)
     assert received < size
 
 

@@ -342,13 +342,14 @@ def test_a_daemon_thread_that_goes_on_cancelling_does_not_keep_its_process():
 
 
 PROGRAM = """
-import asyncio, logging, os, sys, threading
+import asyncio, logging, os, signal, sys, threading
 import asyncpg
 from psycopg.conninfo import conninfo_to_dict
 from rdq_runner import Handlers
 from rdq_runner.producers import outages
 
 logging.basicConfig()
+signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell's background jobs ignore it
 outages.PATIENCE_SECONDS = 3600
 dsn, given = sys.argv[1], conninfo_to_dict(sys.argv[1])
 
