@@ -1,8 +1,8 @@
 -- Doctor, the deaths: finds dead letters that need a person now.
 --
 -- A problem that the doctor warned of while its tasks were alive must not vanish when they die. So it warns of ten dead
--- tasks of one handler, and of a single one that no worker took, that hung until its worker died, or that recovery gave
--- up. The warning ends when the letters are redriven, archived, purged or old.
+-- tasks of one handler, and of a single one that no worker took, whose last attempt never ended by itself, or that
+-- recovery gave up. The warning ends when the letters are redriven, archived, purged or old.
 
 -- Reports, for each queue, up to three handlers with many recent dead letters, or with one that is grave by itself.
 create or replace function rdq._doctor_deaths(patterns text[])
@@ -77,6 +77,9 @@ declare
   most_incidents constant integer := 20;
   -- The same minute for which _doctor_waiting() lets a task wait for a worker before it warns.
   patience constant interval := '1 minute';
+  -- The error types of an attempt that did not end by itself: its lease expired, its handler_timeout passed, or the
+  -- statement of a handler in SQL was cancelled.
+  cut_short constant text[] := '{LEASE_EXPIRED,rdq_runner.TimedOut,sql.57014}';
 begin
   return query
   with dead as materialized (
@@ -102,7 +105,7 @@ begin
   )
   select
     d.whole,
-    r.has_given_up is true or case d.reason
+    (r.has_given_up or d.error_type = any (cut_short)) is true or case d.reason
       when 'UNROUTABLE' then true
       when 'VANISHED' then true
       -- Grave if no attempt ended in the minute before its death: the deadline passed while the task waited for a

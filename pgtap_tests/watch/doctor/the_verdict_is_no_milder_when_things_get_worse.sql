@@ -1,7 +1,7 @@
 begin;
 \ir ../../helpers/recovery.psql
 \ir ../../helpers/doctor.psql
-select plan(17);
+select plan(21);
 
 -- Takes these steps, undoes them, and returns the doctor's verdict on the queue after each: W for a warning.
 create function pg_temp.verdicts(settings jsonb, variadic steps text[]) returns text
@@ -73,6 +73,22 @@ select is(
   pg_temp.verdicts('{"recover": false, "lease": 60}', $$pg_temp.put('_')$$,
     $$count(*) from rdq.claim('{q}', 'w')$$, $$clock.skip('10 minutes')$$, 'count(*) from rdq.reclaim()', :'archive'),
   '..WW.', 'one task whose lease has expired, and that dies of it');
+select is(
+  pg_temp.verdicts(:'retrying'::jsonb || '{"lease": 60}', $$pg_temp.down(503), pg_temp.lose('_')$$,
+    $$clock.skip('80 minutes'), pg_temp.start()$$, $$clock.skip('80 minutes')$$,
+    'count(*) from rdq.reclaim()', $$1 / count(*) from rdq.dead where reason <> 'VANISHED'$$, :'archive'),
+  '..WWW.', 'also if it had failed in another way before');
+
+\set hang 'pg_temp.put(''a''), pg_temp.start(lease => ''2 days''), clock.skip(''25 hours'')'
+select is(
+  pg_temp.verdicts(settings, :'hang', format($$pg_temp.report('a1', '{"type": "%s", "class": "AMBIGUOUS"}')$$, type),
+    '1 / count(*) from rdq.dead', :'archive'),
+  'WWW.', 'one task that hangs, and dies of ' || what)
+from (values
+  ('{"recover": false, "max_attempts": 1}'::jsonb, 'rdq_runner.TimedOut', 'its handler_timeout'),
+  ('{"recover": false, "max_attempts": 1}', 'sql.57014', 'a cancel of its statement'),
+  ('{"recover": false, "give_up_after": "1 hour"}', 'rdq_runner.TimedOut', 'a timeout after its deadline')
+) c (settings, type, what);
 
 \set decline 'rdq.release(array[c.task_id], array[c.claim_token], ''no handler'', ''0'') from rdq.claim(''{q}'', ''w'') c'
 select is(
