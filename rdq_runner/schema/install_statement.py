@@ -82,9 +82,7 @@ def install_statement() -> str:
     files = [_execute(schema_files.text(schema_files.BEGIN))]
     for marker, group in groupby(steps, lambda step: step.marker):
         run = _execute(*(step.text for step in group))
-        files.append(
-            f"if to_regclass('rdq.{marker}') is null then {run} end if;" if marker else run
-        )
+        files.append(f"if not ({marker}) then {run} end if;" if marker else run)
     files.append(_execute(*schema_files.functions().values()))
     return _STATEMENT.format(
         lock=BOOKKEEPING,

@@ -246,11 +246,9 @@ class _Migration:
 
     def _present(self, steps: list[Step]) -> list[Step]:
         """Return the steps whose release the schema has, and all that they build concurrently."""
-        query = """
-            select name from unnest(%s::text[]) name
-            where to_regclass('rdq.' || name) is not null"""
-        markers = {name for (name,) in self.db.execute(query, [[step.marker for step in steps]])}
-        return [step for step in steps if step.marker in markers and self._has_indexes(step)]
+        markers = {step.marker for step in steps if step.marker}
+        holding = {marker for marker in markers if self._value(f"select {marker}")}
+        return [step for step in steps if step.marker in holding and self._has_indexes(step)]
 
     def _has_indexes(self, step: Step) -> bool:
         query = """

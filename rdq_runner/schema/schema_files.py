@@ -14,17 +14,29 @@ MIGRATIONS = FOLDER / "migrations"
 BEGIN: Final = "upgrade/begin.sql"
 """Comes first in every transaction that changes the schema. It states the rules for steps."""
 
+
+def _has_relation(name: str) -> str:
+    return f"to_regclass('rdq.{name}') is not null"
+
+
+def _has_column(table: str, name: str) -> str:
+    column = f"attrelid = to_regclass('rdq.{table}') and attname = '{name}'"
+    return f"exists (select from pg_attribute where {column})"
+
+
 _RELEASES: Final = {
-    "0015": "cause_note",
-    "0034": "trip_unread",
-    "0048": "trip_by_offset",
-    "0053": "trip_silent",
-    "0057": "lease_by_place",
-    "0059": "recovery_task_by_failure",
-    "0061": "lease_by_lane_expiry",
-    "0062": "saved_value",
+    "0015": _has_relation("cause_note"),
+    "0034": _has_relation("trip_unread"),
+    "0048": _has_relation("trip_by_offset"),
+    "0053": _has_relation("trip_silent"),
+    "0057": _has_relation("lease_by_place"),
+    "0059": _has_relation("recovery_task_by_failure"),
+    "0061": _has_relation("lease_by_lane_expiry"),
+    "0062": _has_relation("saved_value"),
+    # If rdq.saved_value is lost, the step above makes it again, and it needs its later columns.
+    "0067": f"{_has_column('saved_value', 'changed_at')} and {_has_column('token', 'stamp')}",
 }
-"""The last step of each release since 0.2.0, and the last relation that it creates."""
+"""The last step of each release since 0.2.0, and a test for the last thing that it creates."""
 
 _INCLUDE = re.compile(r"^\\ir (\S+)$", re.MULTILINE)
 _CHANGE = re.compile(r"\b(?:alter table|index if not exists \w+\s+on) rdq\.(\w+)")
@@ -46,8 +58,8 @@ class Step:
 
     @property
     def marker(self) -> str | None:
-        """A relation that exists once all steps of its release are applied, if it is in one."""
-        return next((name for last, name in _RELEASES.items() if self.id[:4] <= last), None)
+        """A condition in SQL that holds once all steps of its release, if any, are applied."""
+        return next((test for last, test in _RELEASES.items() if self.id[:4] <= last), None)
 
     @property
     def tables(self) -> list[str]:

@@ -118,13 +118,18 @@ do $$
 declare
   loads_functions constant boolean := current_setting('rdq.upgrade_functions');
   -- The tables to lock exclusively. As few as possible: a call that waits for us at one table may hold another that we
-  -- need, and then we have to begin again. A missing index shows which releases' steps are still to run.
+  -- need, and then we have to begin again. A missing index or column shows which releases' steps are still to run.
   tables constant name[] := current_setting('rdq.upgrade_tables')::name[] || case
     when loads_functions and to_regclass('rdq.trip_unread') is null then '{attempt,dead,dedupe,gate,redriven,source,trip}'
     when loads_functions and to_regclass('rdq.trip_by_offset') is null then '{attempt,dedupe,gate,redriven,source,trip}'
     when loads_functions and to_regclass('rdq.trip_silent') is null then '{dedupe,trip}'
   end::name[] || case
     when loads_functions and to_regclass('rdq.lease_by_place') is null then '{source}'
+  end::name[] || case
+    when loads_functions and (
+      select count(*) < 2 from pg_attribute
+      where (attrelid, attname) in ((to_regclass('rdq.saved_value'), 'changed_at'), (to_regclass('rdq.token'), 'stamp'))
+    ) then '{access,run,saved_value,tally,token}'
   end::name[];
   -- These tables only gain indexes, so a SHARE lock is enough, and readers need not wait while they hold other locks.
   indexed constant name[] := case
