@@ -22,7 +22,7 @@
 package rdq
 
 // Version is the version of rdq that this package belongs to.
-const Version = "0.7.0"
+const Version = "0.8.0"
 
 // The lowest rdq.revision() that has all that a worker calls. Every higher one serves it too.
 const neededRevision = 7

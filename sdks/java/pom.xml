@@ -2,7 +2,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>rdq</groupId>
   <artifactId>rdq-parent</artifactId>
-  <version>0.7.0</version>
+  <version>0.8.0</version>
   <packaging>pom</packaging>
   <description>rdq for Java: a retry engine and dead-letter queue inside PostgreSQL</description>
   <licenses>

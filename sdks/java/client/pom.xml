@@ -3,7 +3,7 @@
   <parent>
     <groupId>rdq</groupId>
     <artifactId>rdq-parent</artifactId>
-    <version>0.7.0</version>
+    <version>0.8.0</version>
   </parent>
   <artifactId>rdq-client</artifactId>
   <description>Submits tasks to rdq</description>

@@ -3,7 +3,7 @@
   <parent>
     <groupId>rdq</groupId>
     <artifactId>rdq-parent</artifactId>
-    <version>0.7.0</version>
+    <version>0.8.0</version>
   </parent>
   <artifactId>rdq-tests</artifactId>
   <description>Tests the other modules through their public API, on the database that the PG variables name</description>

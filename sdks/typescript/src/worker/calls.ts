@@ -12,7 +12,7 @@ import type { Policies } from "./policy.js";
 import { needsUpgrade, type Row, type Session } from "./session.js";
 import { LONGEST_TIMER_MS, type Settings } from "./settings.js";
 
-const VERSION = "ts 0.7.0";
+const VERSION = "ts 0.8.0";
 /** The lowest `rdq.revision()` that has all that a worker calls. Every higher one serves it too. */
 const NEEDED_REVISION = 7;
 
