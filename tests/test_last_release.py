@@ -1,4 +1,4 @@
-"""`make test-last-release` excuses a test only for one of five reasons, and only if it fails."""
+"""`make test-last-release` excuses a test only for one of four reasons, and only if it fails."""
 
 import re
 import shutil
