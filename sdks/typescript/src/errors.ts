@@ -50,9 +50,18 @@ function waitOf(given: unknown): number | undefined {
   if (given === undefined || given === null) return undefined;
   if (typeof given === "number") return given;
   if (given instanceof Date) return given.getTime() - Date.now();
-  const wait = typeof given === "string" || typeof given === "bigint" ? Number(given) : NaN;
+  const wait = numberOf(given);
   if (Number.isNaN(wait)) warnOnce(`retryAfterMs ignores a ${typeof given} that is no number of milliseconds`);
   return wait;
+}
+
+/** The durations of Luxon and Moment convert to their milliseconds. Those of Temporal throw. */
+function numberOf(given: unknown): number {
+  try {
+    return Number(given);
+  } catch {
+    return NaN;
+  }
 }
 
 /** Another attempt may succeed, so the task is retried. */

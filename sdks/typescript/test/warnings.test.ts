@@ -49,3 +49,12 @@ test("a wait that is no number is read, or else named once", (t) => {
   );
   assert.deepEqual(log, ["rdq: retryAfterMs ignores a string that is no number of milliseconds"]);
 });
+
+test("a library's duration is read as its milliseconds, and one that cannot be converted hides no error", (t) => {
+  warnings(t);
+  const given: unknown[] = [{ valueOf: () => 5000 }, Object.create(null)];
+  assert.deepEqual(
+    given.map((wait) => new TransientError("down", { retryAfterMs: wait as number }).retryAfterMs),
+    [5000, NaN],
+  );
+});
