@@ -164,7 +164,8 @@ declare
   moment constant timestamptz := rdq._now();
   wait interval := rdq._parse_retry_after(retry_after);
 begin
-  if wait is null and retry_after <> 'null' then
+  -- Many clients give an empty text for a header that is missing.
+  if wait is null and retry_after not in ('null', '""') then
     wait := rdq._header_time((rdq._header_items(left(retry_after #>> '{}', 256)))[1], moment) - moment;
     if wait is null then
       raise warning 'the retry_after of a failure is neither a duration nor a date, so it is ignored';
