@@ -63,8 +63,8 @@ $$;
 --   pinned      a type that a function needs for the rest of the session, or null. PL/pgSQL looks up the type of a
 --               variable once, and no command makes it forget. Only a row that is never assigned as a whole outlives
 --               its type.
---   is_planned  whether a plan may hold the oid of such a type. PostgreSQL renews a plan that reads a dropped table,
---               but not one that has only its row type.
+--   is_planned  whether a plan may depend on such a type. PostgreSQL renews a plan that reads a dropped table, but not
+--               one that has only its row type, or the type of one of its columns.
 create or replace function rdq._type_uses(kept oid[], out pinned text, out is_planned boolean)
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
@@ -124,6 +124,8 @@ begin
       end loop;
       is_planned := is_planned or rdq._uses_row_type(code, leftover.name);
     end loop;
+    -- If no code has the table's name, that is computed, and any code may use the table.
+    is_planned := is_planned or not found;
   end loop;
 end
 $$;
@@ -136,19 +138,13 @@ language plpgsql immutable
 as $$
 declare
   name constant text := '_?' || regexp_replace(table_name, E'\\W', '.', 'g');  -- with _, it is the array type
-  no_alias constant text := E'(?!(?:as|group|into|join|left|loop|on|order|select|set|values|where)\\M)';
-  as_table constant text := format(
-    E'\\m(?:analyze|exists|from|into|join|on|table|truncate|update)\\s+(?:pg_temp[.])?"?%s(?!\\w)"?%s',
-    name, E'(?:\\s+(?:as\\s+)?"?' || no_alias || E'(\\w+))?'
-  );
-  names text := name;
+  as_table constant text :=
+    format(E'\\m(?:analyze|exists|from|into|join|on|table|truncate|update)\\s+(?:pg_temp[.])?"?%s(?!\\w)"?', name);
 begin
-  -- A record variable takes on the row type, as in "select l into r from lines l". So if the code has records or
-  -- cursors, a bare alias of the table counts as a use too.
-  if code ~ E'\\m(record|cursor)\\M' then
-    select concat_ws('|', name, string_agg(alias[1], '|')) into names from regexp_matches(code, as_table, 'g') alias;
-  end if;
-  return regexp_replace(code, as_table, ' ', 'g') ~ format(E'(?<!\\w)(%s)(?!\\w|"?[.][\\w"])', names);
+  -- A record variable, or that of a loop over a cursor, takes on the types of what is read into it. A plan that uses
+  -- r.id keeps that type, and the next task may give its table other columns.
+  return code ~ E'(\\mrecord|cursor)\\M'
+    or regexp_replace(code, as_table, ' ', 'g') ~ format(E'(?<!\\w)%s(?!\\w|"?[.][\\w"])', name);
 end
 $$;
 

@@ -1,5 +1,7 @@
 """Each task starts without what the last has left in the session, and the caller's own stays."""
 
+import re
+
 import pytest
 
 from tests.sql.handlers.workers import column, plans_made, value
@@ -49,10 +51,10 @@ def caller(db, roles, jobs):
     return connect
 
 
-def define(db, body, security="invoker"):
+def define(db, body, security="invoker", variables="c refcursor; r record;"):
     db.execute(
         f"create function jobs.report(n int) returns void language plpgsql security {security}"
-        f" as $$ declare c refcursor; r record; begin {body} end $$"
+        f" as $$ declare {variables} begin {body} end $$"
     )
 
 
@@ -192,7 +194,31 @@ def test_the_caller_of_a_guard_can_read_what_its_calls_have_left(db):
     ],
 )
 def test_each_task_can_use_the_row_type_of_its_temporary_table(db, use):
-    define(db, f"{SCRATCH} {use};")
+    define(db, f"{SCRATCH} {use};", variables="r record;" if re.search(r"\br\b", use) else "")
+
+    work(db, db)
+
+    assert_all_done(db)
+
+
+@pytest.mark.parametrize(
+    ("name", "variables", "rows"),
+    [
+        ("staging", "r record;", "select * from staging"),
+        ("staging", "c cursor for select * from staging;", "c"),
+        ("staging_%1$s", "r record;", "execute format('table staging_%s', n)"),
+    ],
+)
+def test_each_task_can_give_its_temporary_table_other_columns(db, name, variables, rows):
+    define(
+        db,
+        f"""execute format(
+            'create temporary table {name} as select %1$s::%2$s as id',
+            n, case n % 2 when 0 then 'int' else 'numeric' end
+        );
+        for r in {rows} loop insert into jobs.ledger values (r.id); end loop;""",
+        variables=variables,
+    )
 
     work(db, db)
 
@@ -215,8 +241,7 @@ def test_a_row_type_that_went_with_a_failed_task_does_not_fail_all_later_ones(db
         ("scratch (id int primary key, place serial)", ""),
         ("if not exists scratch (id int) on commit delete rows", ""),
         ("scratch (id int)", "drop table scratch;"),
-        ("scratch (id int)", "for r in select s.id from scratch s loop perform r.id; end loop;"),
-        ("scratch (id int)", "for r in select * from scratch loop perform r.id; end loop;"),
+        ("scratch (id int)", "for i in select s.id from scratch s loop perform i; end loop;"),
         ("scratch (id int)", "update scratch set id = 1 where scratch.id = n; analyze scratch;"),
     ],
 )
@@ -227,6 +252,7 @@ def test_a_temporary_table_leaves_the_plans_of_other_statements(db, creation, en
         db,
         f"""create temporary table {creation}; insert into scratch values (n);
         insert into jobs.ledger select id from scratch; perform jobs.planned(); {end}""",
+        variables="i int;",
     )
 
     work(db, db)
