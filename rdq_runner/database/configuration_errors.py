@@ -64,6 +64,11 @@ _NO_DSN: Final = Mistake(
     " postgresql://user@host/database.",
 )
 
+WRONG_DSN: Final = Mistake(
+    "no connection string",
+    "Give a connection string as a str, or a function that returns one.",
+)
+
 NO_CREDENTIALS: Final = Mistake(
     "no credentials",
     "Run the password command, or call the function, as the same user to see why it fails.",

@@ -20,7 +20,6 @@ class Connector:
     :param defaults: parameters of libpq that apply unless `dsn` has them.
     :param refused_seconds: how long refusals have to last until `lockout` tells of them.
     :raises psycopg.ProgrammingError: `dsn` is a text, and malformed.
-    :raises TypeError: it is neither a text nor a function.
     """
 
     def __init__(
@@ -31,9 +30,6 @@ class Connector:
     ) -> None:
         if isinstance(dsn, str):
             conninfo.parameters(str(dsn))  # the text alone, without asking for credentials
-        elif not callable(dsn):  # such as the URL object of SQLAlchemy
-            kind = type(dsn).__name__
-            raise TypeError(f"dsn must be a connection string or a function for one, not {kind}")
         self._dsn = dsn
         self._defaults = {**conninfo.KEEPALIVES, **defaults}
         self._refused_seconds = refused_seconds

@@ -15,7 +15,12 @@ from typing import Any, Final
 import psycopg
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from rdq_runner.database.configuration_errors import NO_CREDENTIALS, CannotConnect, diagnosed
+from rdq_runner.database.configuration_errors import (
+    NO_CREDENTIALS,
+    WRONG_DSN,
+    CannotConnect,
+    diagnosed,
+)
 from rdq_runner.database.watchdog import Connection
 
 Dsn = str | Callable[[], str]
@@ -74,11 +79,14 @@ def with_password_from(command: str, dsn: str) -> str:
 def current(dsn: Dsn) -> str:
     """Return the connection string for a connection that is opened now.
 
-    :raises CannotConnect: the function or command that supplies it has failed.
+    :raises CannotConnect: the function or command that supplies it has failed, or `dsn` is of
+        another type.
     """
     source = dsn.renew if isinstance(dsn, _Renewable) else dsn
     if isinstance(source, str):
         return source
+    if not callable(source):  # such as None, or the URL object of SQLAlchemy or pydantic
+        raise CannotConnect.by(WRONG_DSN, f"dsn is of type {type(source).__name__}")
     try:
         text: object = source()
     except CannotConnect:

@@ -4,6 +4,7 @@ import asyncio
 import json
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 import psycopg
 import pytest
@@ -61,9 +62,13 @@ def test_a_parameter_of_another_driver_is_not_taken_for_a_wrong_password() -> No
     assert SECRET not in str(caught.value)
 
 
-def test_a_runner_refuses_the_url_object_of_sqlalchemy() -> None:
-    with pytest.raises(TypeError, match="not URL"):
-        Runner(sqlalchemy.make_url(URL), queues=["q"], handlers=Handlers())
+@pytest.mark.parametrize("dsn", [sqlalchemy.make_url(URL), None])
+def test_a_dsn_of_another_type_is_refused_only_when_it_is_used(dsn: Any) -> None:
+    # Tests import an application that makes these from a variable which is not set.
+    rdq_server.app(dsn=dsn)
+    runner = Runner(dsn, queues=["q"], handlers=Handlers())
+    with pytest.raises(psycopg.OperationalError, match=f"dsn is of type {type(dsn).__name__}"):
+        runner.run(until_idle=True)
 
 
 def test_each_command_says_it_once(tmp_path: Path) -> None:
