@@ -418,7 +418,8 @@ class Handlers(Mapping[str, Handler]):
         - Unless the attempt has succeeded, its connections and sessions are left out, so that a
           hook cannot commit half of its work. That is each variable whose value has a method
           ``commit`` or ``rollback``, or leads to one within three items or attributes. Sentry's
-          scope stays. Give a request id a variable of its own, and look up no session by it.
+          scope stays, and a large collection, such as a cache, is not searched. Give a request id a
+          variable of its own, and look up no session by it.
         - The connection that rdq lends to a transactional handler is left out after a success too.
         - An exception of a hook is logged by its type, and changes nothing else.
 

@@ -14,6 +14,10 @@ from rdq_runner.tasks.task import Task, state_of
 
 # Enough for Starlette's `request.state.db`. Further on, a request leads to its whole application.
 _STEPS_TO_CONNECTION: Final = 3
+# A collection of more items is data, such as a cache, and each hook would take long to search it.
+_MOST_PARTS: Final = 1000
+_CODE: Final = (type, FunctionType, ModuleType)
+_PLAIN: Final = frozenset({str, bytes, int, float, bool, type(None)})
 
 
 def keep_context(task: Task) -> None:
@@ -39,7 +43,8 @@ def without(context: Context, is_unsafe: Callable[[type], bool]) -> Context:
 def _types_within_reach(value: object) -> set[type]:
     reached, kinds = {id(value): value}, {type(value)}
     for _ in range(_STEPS_TO_CONNECTION):
-        reached = {id(part): part for whole in reached.values() for part in _parts(whole)}
+        wholes = (whole for whole in reached.values() if type(whole) not in _PLAIN)
+        reached = {id(part): part for whole in wholes for part in _parts(whole)}
         kinds.update(map(type, reached.values()))
     return kinds
 
@@ -48,12 +53,12 @@ def _parts(value: object) -> list[object]:
     """Return items and attributes without running the value's code, which may query or raise."""
     kind = type(value)
     # Code holds the globals of its module, and Sentry's scope holds things only to describe them.
-    if issubclass(kind, type | FunctionType | ModuleType) or kind.__module__ == "sentry_sdk.scope":
+    if issubclass(kind, _CODE) or kind.__module__ == "sentry_sdk.scope":
         return []
     parts = gc.get_referents(value)
     with suppress(AttributeError):
         parts.extend(object.__getattribute__(value, "__dict__").values())
-    return parts
+    return parts if len(parts) <= _MOST_PARTS else []
 
 
 def notes_of(task: Task) -> dict[str, str | None]:

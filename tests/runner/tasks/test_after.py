@@ -181,6 +181,28 @@ def test_only_after_a_success_does_a_hook_get_connections_and_sessions(rdq, db, 
     assert not evaluated
 
 
+def test_a_large_cache_in_a_variable_is_not_searched_for_connections(rdq):
+    handlers, seen, searched, tenant = Handlers(), [], [], ContextVar("tenant")
+
+    class Price:
+        @property
+        def __dict__(self):
+            searched.append(self)
+            return {}
+
+    small, large = Price(), {number: Price() for number in range(2000)}
+    handlers.after(lambda *_: seen.append(tenant.get()))
+
+    @handlers.handler("h")
+    def leave(task):
+        tenant.set([small, large])
+        raise Transient("down")
+
+    rdq.submit("q", "h", "")
+    rdq.run_one(handlers)
+    assert (seen, searched) == ([[small, large]], [small])
+
+
 def test_after_a_success_a_hook_does_not_get_the_connection_that_rdq_has_lent(rdq, db):
     handlers, seen = Handlers(), []
     lent, own = ContextVar("lent", default=None), ContextVar("own", default=None)
