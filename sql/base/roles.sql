@@ -116,7 +116,7 @@ begin
     with stale as (
       delete from rdq.access a
       where rdq._is_stale_role(a.role_oid, a.rolname, a.stamp, rdq._stamp(here, a.xmin))
-        and not (keeps_old and a.stamp is null and not rdq._is_restored_without(a.role, a.capability, a.xmin))
+        and not (keeps_old and a.stamp is null and not rdq._is_inherited(a.role, a.capability, a.queues, a.xmin))
       returning a.*, a.xmin
     )
     -- is_moved is null for an old row.
@@ -129,7 +129,13 @@ begin
         coalesce(was.rolname, was.role::text), was.capability, was.queues));
       continue;
     end if;
-    if was.is_moved is not false and rdq._is_restored_without(was.oid, was.capability, was.xmin) then
+    if was.is_moved and rdq._is_restored_without(was.oid, was.capability, was.xmin)
+      or was.is_moved is null and rdq._is_inherited(was.oid, was.capability, was.queues, was.xmin)
+    then
+      raise warning 'the access of role % as % no longer applies: it has no privilege of that, so a restore may have '
+        'given it that of a dropped role. If it is its own: select rdq.grant_access(%, %, %);',
+        quote_ident(was.new_name), was.capability,
+        quote_literal(was.new_name), quote_literal(was.capability), quote_literal(was.queues);
       was.oid := null;
     end if;
     perform rdq._put_access(was.oid, coalesce(was.new_name, was.rolname), was.capability, was.queues);
@@ -159,6 +165,30 @@ begin
       select from pg_proc p, aclexplode(p.proacl) e
       where p.pronamespace = 'rdq'::regnamespace and p.proname = any (needing) and pg_has_role(role, e.grantee, 'usage')
     );
+end
+$$;
+
+-- Tells whether an old row has met the wrong role. An old row does not show whether it was ever restored, and its role
+-- may lack the privileges on purpose, as one does that only calls the application's security definer functions. So the
+-- row stands if the audit says that this very role was given it.
+create or replace function rdq._is_inherited(role oid, capability text, queues text[], row_xmin xid) returns boolean
+language plpgsql stable
+as $$
+declare
+  access constant jsonb := rdq._audited_access(pg_get_userbyid(role), capability, queues);
+begin
+  if not rdq._is_restored_without(role, capability, row_xmin) then
+    return false;
+  end if;
+  -- Walks audit_by_queue. After a revocation, "after" is null.
+  return access is distinct from (
+    select a.after
+    from rdq.audit a
+    where a.queue is null and a.action in ('grant_access', 'revoke_access')
+      and coalesce(a.after, a.before) @> (access - 'queues')
+    order by a.at desc, a.id desc
+    limit 1
+  );
 end
 $$;
 

@@ -274,6 +274,28 @@ def test_a_dropped_admin_in_a_dump_of_the_last_release_is_not_inherited(start, r
     assert execute(new.dsn(), "table rdq.grants") == [("app", "producer", ["app"])]
 
 
+def test_a_role_that_may_only_call_a_wrapper_keeps_its_access_in_an_upgrade(start, release_of):
+    dsn = start().dsn()
+    create_roles(dsn, ["Odd Name", "former"])
+    release_of(LATEST).install(dsn)
+    grant(dsn, ["Odd Name", "former"])
+    # "former" has a row that the audit does not explain, as if it had the OID of a dropped role.
+    execute(
+        dsn,
+        """select rdq.revoke_access('former', 'producer');
+        insert into rdq.access values ('former', 'producer', '{former}');
+        revoke all on all routines in schema rdq from "Odd Name";
+        revoke all on schema rdq from "Odd Name";""",
+    )
+    lines = []
+    migrate(dsn, report=lines.append)
+    assert access(dsn) == {"Odd Name": "Odd Name"}
+
+    [warning] = [line for line in lines if "no longer applies" in line]
+    execute(dsn, warning.partition("its own: ")[2])
+    assert access(dsn) == {"Odd Name": "Odd Name", "former": "former"}
+
+
 def test_what_the_last_release_stored_works_and_moves(start, release_of):
     old, new = start(), start()
     create_roles(old.dsn(), GRANTED)
