@@ -5,6 +5,7 @@ to end keeps its locks as well.
 """
 
 import time
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 import psycopg
@@ -37,6 +38,20 @@ _HOLDS_SCHEMA: Final = sql.SQL(
     " where c.relnamespace = to_regnamespace('rdq') and c.relname = coalesce({}, c.relname))"
     " and coalesce(a.xact_start < clock_timestamp() - {} * interval '1 second', true)"
 )
+_SEES_LOCKS: Final = """
+select has_table_privilege('pg_locks', 'select')
+  and has_function_privilege('pg_lock_status()', 'execute')"""
+# Autovacuum yields by itself, and the lock of a serializable transaction blocks nobody.
+_USES_TABLES: Final = sql.SQL(
+    "l.relation in (select to_regclass('rdq.' || name) from unnest({}::text[]) name)"
+    " and l.mode not in ('ShareUpdateExclusiveLock', 'SIReadLock')"
+)
+_TRANSACTIONS: Final = sql.SQL("""
+select l.virtualtransaction
+from pg_locks l
+where l.granted and l.pid is distinct from pg_backend_pid() and {}
+  and l.database = (select d.oid from pg_database d where d.datname = current_database())
+""")
 
 
 def take_turn(connection: psycopg.Connection[Any], name: str, seconds: float) -> None:
@@ -53,6 +68,34 @@ def take_turn(connection: psycopg.Connection[Any], name: str, seconds: float) ->
             raise psycopg.errors.LockNotAvailable(
                 _sessions(connection, _HOLDS_ADVISORY.format(key))
             )
+        time.sleep(_PAUSE_SECONDS)
+
+
+def outwait_users(
+    connection: psycopg.Connection[Any],
+    tables: Sequence[str],
+    seconds: float,
+    on_wait: Callable[[str], None],
+) -> None:
+    """Wait until the transactions that hold these tables of rdq now have ended.
+
+    It asks for no lock, so nobody has to wait behind it.
+
+    :param on_wait: called with the sessions that are left after a second.
+    :raises psycopg.errors.LockNotAvailable: some outlasted `seconds`. The message names them.
+    """
+    if not connection.execute(_SEES_LOCKS).fetchall()[0][0]:
+        return
+    condition = _USES_TABLES.format(list(tables))
+    first = [name for (name,) in connection.execute(_TRANSACTIONS.format(condition))]
+    condition += sql.SQL(" and l.virtualtransaction = any ({}::text[])").format(first)
+    began, has_told = time.monotonic(), False
+    while connection.execute(_TRANSACTIONS.format(condition)).fetchall():
+        if time.monotonic() > began + seconds:
+            raise psycopg.errors.LockNotAvailable(_sessions(connection, condition))
+        if not has_told and time.monotonic() > began + 1:
+            on_wait(_sessions(connection, condition))
+            has_told = True
         time.sleep(_PAUSE_SECONDS)
 
 

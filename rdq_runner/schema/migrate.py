@@ -26,6 +26,9 @@ _YOYO_LOCK_SECONDS = 5.0
 """How long to wait for a ``yoyo apply`` that has a row in yoyo's lock table. After that, the row is
 taken for one that a killed process has left behind."""
 
+_PATIENCE: Final = 12
+"""How many times its lock timeout a step waits while it blocks nobody."""
+
 # Functions may call each other, and the meaning of their strings depends on the second setting.
 # Citus must not copy the records to other nodes, which have their own.
 _SETTINGS: Final = """
@@ -89,7 +92,8 @@ def migrate(
     :param dsn: a libpq connection string or URI; libpq's environment variables supply what is
         missing.
     :param lock_timeout_seconds: how long each step, and the loading of the functions, may wait for
-        a lock that another session keeps. The session's own ``lock_timeout``, ``statement_timeout``
+        a lock that another session keeps. Before that, a step waits twelve times as long for open
+        transactions, and blocks nobody. The session's own ``lock_timeout``, ``statement_timeout``
         and ``transaction_timeout`` do not apply, except to the build of an index behind a pooler.
     :param wait_seconds: how long to wait for another migration of the same database.
     :param report: called with a line of text about each thing that is done.
@@ -270,6 +274,7 @@ class _Migration:
 
     def _apply_alone(self, step: Step) -> None:
         if not step.indexes:
+            self._outwait_users(step)
             with self._changing(step.tables, False):
                 self.report(f"applying step {step.id}")
                 self._apply(step)
@@ -283,6 +288,21 @@ class _Migration:
             for name, statement in step.indexes.items():
                 _build_concurrently(builder, name, statement)
         self.applied.append(step.id)
+
+    def _outwait_users(self, step: Step) -> None:
+        """Let long transactions end first. In the lock's queue, a step stalls all later calls."""
+        seconds = _PATIENCE * self.lock_seconds
+        waits = f"step {step.id} waits for the open transaction of"
+        try:
+            locks.outwait_users(
+                self.db, step.tables, seconds, lambda users: self.report(f"{waits} {users}")
+            )
+        except errors.LockNotAvailable as error:
+            raise MigrationError(
+                f"another session kept a lock on the schema for {seconds:g} s: {error}"
+                f" (rdq.{step.tables[0]} was in use); rdq works as before. Try again when it has"
+                " ended, or end it with pg_terminate_backend"
+            ) from error
 
     def _apply(self, step: Step) -> None:
         self._run(f"migrations/{step.id}.sql", step.text)

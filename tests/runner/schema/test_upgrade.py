@@ -187,6 +187,23 @@ def test_loading_the_functions_waits_neither_for_a_producer_nor_for_an_operator(
         with_psql(installed)
 
 
+def test_a_step_outwaits_a_long_transaction_and_holds_up_nobody(installed, next_release):
+    next_release("migrations/9999.column.sql", "alter table rdq.access add if not exists x int;")
+    lines = []
+    with ThreadPoolExecutor() as pool, psycopg.connect(installed) as producer:
+        producer.execute("select from rdq.access")
+        holder = f"process {producer.info.backend_pid} of role "
+        with pytest.raises(MigrationError, match=rf"for 0.12 s: {holder}.*rdq.access was in use"):
+            migrate(installed, lock_timeout_seconds=0.01)
+
+        migration = pool.submit(migrate, installed, 30, report=lines.append)
+        wait_until(lambda: lines or execute(installed, WAITING))
+        assert not execute(installed, WAITING)
+        assert lines[0].startswith(f"step 9999.column waits for the open transaction of {holder}")
+        producer.commit()
+        assert migration.result().steps == ("9999.column",)
+
+
 def test_an_index_is_built_while_work_goes_on_and_again_after_an_interruption(
     installed, next_release
 ):
