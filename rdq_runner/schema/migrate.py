@@ -44,9 +44,9 @@ _HAS_RIGHTS_OF_OWNER: Final = (
     "select pg_has_role(relowner, 'usage') from pg_class where oid = 'rdq.task'::regclass"
 )
 
-_TABLES: Final = (
-    "select relname from pg_class where relnamespace = to_regnamespace('rdq') and relkind = 'r'"
-)
+_TABLES: Final = """
+select relname from pg_class
+where relnamespace = to_regnamespace('rdq') and relkind in ('r', 'p')"""
 
 Report = Callable[[str], None]
 

@@ -12,7 +12,7 @@ as $$
   from pg_catalog.pg_class c
   where c.relnamespace = 'rdq'::regnamespace
     and (
-      c.relkind = 'r' and c.relname in (select e.table_name from rdq._expected_indexes() e)
+      c.relkind in ('r', 'p') and c.relname in (select e.table_name from rdq._expected_indexes() e)
       or c.relkind = 'v' and 'view ' || c.relname in (select unnest(rdq._loaded_names()))
     )
 $$;

@@ -44,6 +44,16 @@ def test_a_renamed_key_and_an_index_of_the_users_are_no_loss(installed):
     assert execute(installed, FINDINGS) == []
 
 
+def test_a_table_that_the_user_has_partitioned_is_no_loss(installed):
+    execute(
+        installed,
+        """alter table rdq.tally rename to plain;
+        create table rdq.tally (like rdq.plain including all) partition by hash (task_id);
+        drop table rdq.plain cascade""",
+    )
+    assert warnings(installed, reload=True) == []
+
+
 @pytest.mark.parametrize("builder", [lambda dsn: dsn, as_superuser], ids=["owner", "other role"])
 def test_an_index_that_is_being_rebuilt_is_no_finding(installed, builder):
     with ThreadPoolExecutor() as pool, psycopg.connect(installed) as writer:
