@@ -22,6 +22,7 @@ end
 $$;
 
 set local client_min_messages = warning;
+set local intervalstyle = postgres;
 select is(pg_temp.policy_with(of_queue::jsonb, declared::jsonb, overruled::jsonb, own), policy, name)
 from (
   values

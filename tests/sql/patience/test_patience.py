@@ -28,7 +28,7 @@ RECOVERED_CALLS = 10
 
 def seeds(quick: int, thorough: int) -> pytest.MarkDecorator:
     quick = int(os.environ.get("RDQ_TEST_SEEDS", quick))
-    more = pytest.mark.thorough(reason="repeats: more examples")
+    more = [pytest.mark.thorough(reason="repeats: more examples"), pytest.mark.timeout(1800)]
     return pytest.mark.parametrize(
         "seeds",
         [
