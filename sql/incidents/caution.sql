@@ -80,7 +80,6 @@ as $$
 declare
   -- So many attempts are read from the start of the letter's current life, and as many from its end.
   most_read constant integer := 50;
-  last_no constant integer := (select max(a.attempt_no) from rdq.attempt a where a.task_id = letter.task_id);
   first_no integer := 1;
 begin
   -- This letter came from a broker, whose consumer has itself declared the message failed. So its outcome is not in
@@ -91,17 +90,27 @@ begin
   if letter.life > 0 then
     select h.first_no into first_no from rdq._life_counts(letter.task_id, letter.life, has_history => true) h;
   end if;
-  -- Reads attempt_pkey.
+  -- Reads attempt_pkey; a second time only if the life is longer than the first part.
   return exists (
-    select
-    from (values (greatest(last_no - most_read + 1, first_no)), (first_no)) e (from_no)
-    cross join lateral (
+    with early as materialized (
       select a as attempt from rdq.attempt a
-      where a.task_id = letter.task_id and a.attempt_no >= e.from_no and a.life = letter.life
-        and rdq._leaves_doubt(a.outcome, a.error_class, a.error_type, a.detail) and a.attempt_no < e.from_no + most_read
-      offset 0
-    ) a
-    where not rdq._was_turned_down(a.attempt)
+      where a.task_id = letter.task_id and a.attempt_no >= first_no order by a.attempt_no limit most_read
+    )
+    select
+    from (
+      table early
+      union all
+      (
+        select a from rdq.attempt a
+        where a.task_id = letter.task_id and (select count(*) from early) = most_read
+        order by a.attempt_no desc limit most_read
+      )
+    ) r
+    where case
+      when (r.attempt).life = letter.life
+        and rdq._leaves_doubt((r.attempt).outcome, (r.attempt).error_class, (r.attempt).error_type, (r.attempt).detail)
+      then not rdq._was_turned_down(r.attempt)
+    end
   );
 end
 $$;

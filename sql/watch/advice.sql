@@ -129,15 +129,15 @@ begin
       'may_have_happened', (
         select true from left_dead l where l.may_have_happened
         union all
-        -- left_dead has only a few letters, and may miss those with an ambiguous attempt, such as a timeout. So check
-        -- some fifty of the oldest too. Reads the index dead_by_fingerprint.
+        -- left_dead has only a few letters, and may miss those with an ambiguous attempt, such as a timeout. So before
+        -- we advise a redrive at once, check some fifty of the oldest too. Reads the index dead_by_fingerprint.
         select true
         from unnest(prints[:most_doubted]) p (print)
         cross join lateral (
           select d as letter from rdq.dead d
           where d.fingerprint = p.print order by d.dead_at limit greatest(most_doubted / cardinality(prints), 1)
         ) d
-        where exists (table left_dead) and (d.letter).queue = name and (d.letter).reason <> 'CANCELLED'
+        where c.code = 'over' and (d.letter).queue = name and (d.letter).reason <> 'CANCELLED'
           and (only_lane is null or (d.letter).lane_id = only_lane) and rdq._may_have_happened(d.letter)
         limit 1
       )

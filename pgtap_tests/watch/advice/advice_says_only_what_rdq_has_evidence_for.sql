@@ -1,7 +1,7 @@
 begin;
 \ir ../../helpers/recovery.psql
 \ir ../../helpers/why.psql
-select plan(49);
+select plan(52);
 set local jit = off;
 
 create function pg_temp.advice(lane text, out codes text, out words text)
@@ -90,6 +90,19 @@ select pg_temp.down(more => '{"type": "KeyError", "class": null}', names => '^s'
 select pg_temp.live('1 second', version => null);
 select alike(pg_temp.why('s2'), '%pattern/all_fail%', 'every task fails, and no runner has a code version');
 select doesnt_match(pg_temp.answer('s2'), 'deploy|service', 'so nothing is said for or against a deploy');
+
+-- Lane t has twenty letters of a 503, and one of them had a 502 before. So had u1, in the second half of its life.
+select rdq.alter_queue('q', '{"recover": null, "max_attempts": 2, "ambiguous_attempts": 2}');
+select pg_temp.down(503, '^t(?!10$)'), pg_temp.down(502, '^t10$'), pg_temp.lose('t', 20);
+select pg_temp.up('^t10$'), pg_temp.down(503, '^t'), pg_temp.live('20 minutes');
+select pg_temp.up('^t'), pg_temp.up('^t(?!10$)'), clock.skip('1 hour'), pg_temp.put('t', 5), pg_temp.live('1 hour');
+select is((pg_temp.advice('t')).codes, 'over', 'a cause is over');
+select alike((pg_temp.advice('t')).words, '%what is safe to repeat%', 'and one doubtful letter among many is found');
+
+select rdq.alter_queue('q', '{"max_attempts": 70}');
+select pg_temp.down(503, '^u'), pg_temp.lose('u'), pg_temp.live('11 minutes', 58);
+select pg_temp.down(502, '^u'), pg_temp.live('11 minutes'), pg_temp.down(503, '^u'), pg_temp.live('11 minutes', 10);
+select alike(pg_temp.answer('u1'), '%may have taken effect%', 'as is a late doubt in a long life');
 
 select * from finish();
 rollback;
