@@ -1,4 +1,4 @@
-"""Wherever a task's count of attempts is shown, so are the attempts that the count leaves out."""
+"""Where one task is shown, so are the attempts that its count leaves out."""
 
 from tests.support.browsers import visitor, words
 from tests.support.in_process import in_process
@@ -13,12 +13,9 @@ PROGRESS = """
     select rdq.fail(task_id, claim_token, 'http.503', error_class => 'TRANSIENT') from saved"""
 
 
-def assert_shown(console: Api, count: str, commands: list[str], pages: list[str]) -> None:
-    viewer = visitor(console, "viewer")
-    for command in commands:
-        assert count in in_process(*command.split(), RDQ_DSN=console.site.dsn).stdout, command
-    for page in pages:
-        assert count in words(viewer.get(page)), page
+def assert_shown(console: Api, count: str, task: object) -> None:
+    assert count in in_process("task", "show", task, RDQ_DSN=console.site.dsn).stdout
+    assert count in words(visitor(console, "viewer").get(f"/tasks/{task}"))
 
 
 def test_the_probes_of_recovery_are_counted_in_all(console: Api) -> None:
@@ -28,8 +25,7 @@ def test_the_probes_of_recovery_are_counted_in_all(console: Api) -> None:
 
     outage.until(lambda: console.site.value("select count(*) = 3 from rdq.history(%s)", task))
 
-    commands = [f"task show {task}", f"task list {outage.queue} DEAD"]
-    assert_shown(console, "1 of 1 (3 in all)", commands, [f"/tasks/{task}"])
+    assert_shown(console, "1 of 1 (3 in all)", task)
 
 
 def test_the_attempts_before_progress_are_counted_in_all(console: Api) -> None:
@@ -40,11 +36,4 @@ def test_the_attempts_before_progress_are_counted_in_all(console: Api) -> None:
         console.site.value("select rdq.retry_now(%s)", task)
         batch.value(PROGRESS)
 
-    queue, cause = batch.queue, batch.value("select cause from rdq.causes() where queue = %s")
-    commands = [
-        f"task show {task}",
-        f"task list {queue} PENDING",
-        f"retries --tasks --queue {queue}",
-    ]
-    pages = [f"/tasks/{task}", f"/queues/{queue}", f"/lanes?queue={queue}&lane=a"]
-    assert_shown(console, "1 of 8 (3 in all)", commands, [*pages, f"/causes/{cause}?queue={queue}"])
+    assert_shown(console, "1 of 8 (3 in all)", task)

@@ -221,16 +221,6 @@ def snoozing(tasks: Sequence[Mapping[str, Any]], now: datetime) -> Statement | N
     return Statement(text, {"ids": ids}) if ids else None
 
 
-def ended_attempts(tasks: Sequence[Mapping[str, Any]]) -> Statement:
-    """Return how many attempts have `ended`, for those of these tasks that have had any."""
-    # Through rdq.tasks, so that a task that has just been deleted is no error.
-    text = (
-        "select t.task_id, h.attempt_no as ended from rdq.tasks t, rdq.history(t.task_id, 1) h"
-        " where t.task_id = any (%(ids)s::uuid[])"
-    )
-    return Statement(text, {"ids": [task["task_id"] for task in tasks]})
-
-
 def attempts(task_id: UUID, max_rows: int, after: int | None) -> Statement:
     """Return a page of the attempts of a task, oldest first."""
     conditions = [] if after is None else ["attempt_no > %(after)s"]

@@ -15,7 +15,6 @@ from rdq_admin.operations.show_sql import pasteable
 from rdq_admin.operations.wording import brokers, stacks
 from rdq_admin.operations.wording import runs as run_wording
 from rdq_admin.operations.wording.answers import answer, blame, error_title, extra_attempt
-from rdq_admin.operations.wording.attempts import attempts_in_all
 from rdq_admin.operations.wording.excerpts import excerpts, with_ellipsis
 from rdq_admin.operations.wording.groups import MESSAGE_HINT, without_lane
 from rdq_admin.operations.wording.waiting import OBSTACLES
@@ -74,7 +73,6 @@ TEMPLATES.globals.update(
     answer=answer,
     blame=blame,
     extra_attempt=extra_attempt,
-    attempts_in_all=attempts_in_all,
     error_title=error_title,
     excerpts=excerpts,
     brokers=brokers,

@@ -45,13 +45,6 @@ async def snoozes(page: Page, tasks: list[Row]) -> dict[UUID, str]:
     return {row["task_id"]: label(row["reason"]) for row in rows or ()}
 
 
-async def attempts(page: Page, tasks: list[Row]) -> dict[UUID, int]:
-    """Return how many attempts of each task have ended, also those that its limit leaves out."""
-    statement = queries.ended_attempts(tasks)
-    rows = await unless_slow(page.rows_if_callable(statement)) if tasks else None
-    return {row["task_id"]: row["ended"] for row in rows or ()}
-
-
 def _line(row: Row) -> str:
     text = unframed(bytes(row["payload"])).decode(errors="backslashreplace")
     return " ".join(text.split()) + ("…" if row["truncated"] else "")

@@ -14,7 +14,6 @@ from rdq_admin.cli.exits import Exit
 from rdq_admin.cli.failing_runners import mention_failing_runners
 from rdq_admin.cli.flags import retry_options
 from rdq_admin.cli.help_sections import OF_RUNS
-from rdq_admin.cli.operate.attempts import with_attempts
 from rdq_admin.cli.options import (
     limit_option,
     optional_task_id,
@@ -70,7 +69,7 @@ def retries(
     filters = session.with_absolute_times(filter_)
     if tasks:
         rows = session.rows(filtered("retry_list", filters, max_rows=limit, after=after))
-        _show_tasks(session, output, rows)
+        _show_tasks(rows, output, session.now)
         output.offer_more(rows, limit)
     else:
         rows = session.rows(filtered("retry_groups", filters, max_rows=limit))
@@ -159,12 +158,13 @@ def _group_lines(group: Row, now: datetime) -> Iterator[str]:
         yield line("held by", ", ".join(holds))
 
 
-def _show_tasks(session: CommandSession, output: Output, rows: Sequence[Row]) -> None:
-    now = session.now
+def _show_tasks(rows: Sequence[Row], output: Output, now: datetime) -> None:
     if not output.is_table:
         output.table(rows, (), now)
         return
-    rows = with_attempts(session, rows)
+    rows = [
+        {**row, "attempts": "{attempt_count} of {attempt_limit}".format_map(row)} for row in rows
+    ]
     columns = [name for name in _TASK_COLUMNS if any(row[name] for row in rows)]
     output.table(rows, columns, now)
     if any(row["sampled"] for row in rows):

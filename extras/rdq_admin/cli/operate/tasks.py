@@ -16,7 +16,6 @@ from rdq_admin.cli.command import command, shortened_id
 from rdq_admin.cli.exits import CommandError, Exit
 from rdq_admin.cli.help_sections import OF_RUNS
 from rdq_admin.cli.operate import checkpoints
-from rdq_admin.cli.operate.attempts import with_attempts
 from rdq_admin.cli.operate.retries import say_if_sampled
 from rdq_admin.cli.operate.search import search
 from rdq_admin.cli.operate.statuses import PARTS, Status
@@ -37,7 +36,7 @@ from rdq_admin.cli.typed import Word
 from rdq_admin.operations import queries
 from rdq_admin.operations.wording import snoozes
 from rdq_admin.operations.wording.answers import exchange_fields
-from rdq_admin.operations.wording.attempts import count_of_attempts
+from rdq_admin.operations.wording.attempts import attempts_in_all, count_of_attempts
 
 _TIMES: Final = {
     "PENDING": "next_attempt_at",
@@ -117,7 +116,7 @@ def _list(
         on_screen = ("task_id", *_RUNNING, "lane", *_LAST_ERROR)
         columns = on_screen if is_screen(console()) else (*columns, "attempt_age", "runner")
     if output.is_table:
-        rows = with_attempts(session, [_for_people(row) for row in rows])
+        rows = [{**_for_people(row), "attempts": count_of_attempts(row)} for row in rows]
         rows = _with_snoozes(session, output, rows)
     output.table(rows, columns, session.now)
     if output.is_table:
@@ -138,7 +137,7 @@ def _show(session: CommandSession, output: Output, task_id: UUID) -> None:
     if output.is_table:
         row = _for_people(row)
         latest = session.query("history", task_id=task_id, max_rows=1)
-        row["attempt_count"] = count_of_attempts(row, latest[0]["attempt_no"] if latest else 0)
+        row["attempt_count"] = count_of_attempts(row) + attempts_in_all(row, latest)
         del row["attempt_limit"]
         if (reason := row.pop("limit_reason")) != "EXHAUSTED":
             row["attempt_count"] += f", the limit for {reason}"

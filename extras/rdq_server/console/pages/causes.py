@@ -163,8 +163,7 @@ async def _failing(page: Page, filters: Row) -> Row:
     """Describe the tasks of a cause that wait for a retry."""
     groups, *_ = await page.counted(filtered("retry_groups", filters, max_rows=1))
     tasks, *_ = await page.counted(filtered("retry_list", filters, max_rows=PAGE))
-    ended = await samples.attempts(page, tasks)
-    return {"retrying": next(iter(groups), None), "tasks": tasks, "ended_attempts": ended}
+    return {"retrying": next(iter(groups), None), "tasks": tasks}
 
 
 async def _dead(page: Page, filters: Row, members: Row, known: Row, seen_in: set[str]) -> Row:

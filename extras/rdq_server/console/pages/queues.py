@@ -40,7 +40,6 @@ async def queue(page: Page) -> View:
         return {
             "counts": next((c for c in counts if c["queue"] == name), None),
             "snoozes": await samples.snoozes(page, rows),
-            "ended_attempts": await samples.attempts(page, rows),
             **paged(rows),
         }
 
@@ -74,11 +73,8 @@ async def lanes(page: Page) -> View:
         [row], [queue] = await page.read(queries.lane(name, lane), queries.queue_settings(name))
         row |= {"queue": name, "lane": lane, "recovers": queue["recover"] is not None}
         waiting = await page.rows(queries.lane_tasks(name, lane, ROWS + 1, page.get("after")))
-        about: Row = {
-            "snoozes": await samples.snoozes(page, waiting),
-            "ended_attempts": await samples.attempts(page, waiting),
-        }
-        return View("lane.html", lane, live=5, lane=row, **about, **paged(waiting))
+        snoozes = await samples.snoozes(page, waiting)
+        return View("lane.html", lane, live=5, lane=row, snoozes=snoozes, **paged(waiting))
     if page.get("queue"):
         await _queue(page)  # an empty list for a misspelt queue would read as "nothing is blocked"
     statement = queries.lanes(page.get("queue"), bool(page.get("blocked")), MOST_LANES + 1)

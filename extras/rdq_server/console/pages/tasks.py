@@ -10,9 +10,10 @@ from rdq_admin.operations import checkpoints, queries
 from rdq_admin.operations.parsing.payloads import text_or_bytes, unframed
 from rdq_admin.operations.statements import Arguments, Statement, call, query
 from rdq_admin.operations.wording import origins, snoozes
+from rdq_admin.operations.wording.attempts import attempts_in_all
 from rdq_admin.operations.wording.stacks import without_runner
 from rdq_admin.operations.wording.waiting import advice
-from rdq_server.console import payloads, samples
+from rdq_server.console import payloads
 from rdq_server.console.differences import side_by_side
 from rdq_server.console.page import Page, Routes, View
 from rdq_server.console.text import clip, decoded, relative
@@ -62,7 +63,7 @@ async def show(page: Page) -> View:
         source=next(iter(sources), None),
         origin=origins.described(origin["origin_of"]),
         attempts=await _folded(page, task_id, attempts),
-        ended_attempts=await samples.attempts(page, [task]),
+        in_all="" if page.get("before") else attempts_in_all(task, attempts),
         audit=audit,
         reasons=why,
         is_recovering=any("recover_until" in reason["detail"] for reason in why),
