@@ -44,7 +44,8 @@ BUFFERS = {
     "/retries/{fingerprint}": 77_000,
     "/runs": 500,
     "/runs/{run_id}": 500,
-    "/tasks/{task_id}": 500,
+    # A third is for rdq.why, which also reads the handler's policy and the counts of the life.
+    "/tasks/{task_id}": 650,
     "/tasks/{task_id}/compare": 500,
     "/tasks/{task_id}/payload": 500,
     "/tasks/{task_id}/edit": 500,
@@ -57,7 +58,8 @@ BUFFERS = {
     # The share of each lane needs a count of all, from the index of causes.
     "/lanes": 1_500,
     "/runners": 100,
-    "/doctor": 2_100,
+    # It samples the retries and the recent deaths of each of the seven queues.
+    "/doctor": 2_250,
     "/audit": 500,
 }
 BUFFERS_OF_AN_UPDATE = {"/": 300, "/causes?until=2999-01-01": 1_200, "/queues": 100}
