@@ -129,6 +129,13 @@ SPARE: Final = f"""
     """
 """The expired leases that a call must not reclaim. Its arguments are the fields of a `Spare`."""
 
+UNTIL_DUE: Final = """
+    extract(epoch from least(
+      rdq.next_due_at(queues => %b::text[]), clock_timestamp() + interval '1 hour'
+    ) - clock_timestamp())::float8
+    """
+"""The seconds until the next task is due, at most an hour. Its argument is the queues."""
+
 # Python has no dates after the year 9999. A deadline beyond it is as good as none.
 CLAIM: Final = """
     task_id, claim_token, queue, handler, handler_version, payload, content_type,
@@ -494,13 +501,17 @@ class Functions:
 
     def seconds_until_due(self, queues: Sequence[str] | None) -> float:
         """Return the seconds until the next task is due, at most an hour."""
+        [(seconds,)] = self._rows(f"select {UNTIL_DUE}", [queues])
+        return float(seconds)
+
+    def reclaim_and_ask(self, queues: Sequence[str] | None, spare: Spare) -> float:
+        """Take back the expired leases of the queues, and then answer like `seconds_until_due`."""
         [(seconds,)] = self._rows(
-            """
-            select extract(epoch from least(
-              rdq.next_due_at(queues => %b::text[]), clock_timestamp() + interval '1 hour'
-            ) - clock_timestamp())::float8
+            f"""
+            select {UNTIL_DUE}
+            from (select count(*) from rdq.reclaim(queues => %b::text[], spare => {SPARE})) first
             """,
-            [queues],
+            [queues, queues, *spare],
         )
         return float(seconds)
 

@@ -10,7 +10,7 @@ from typing import Final
 
 import psycopg
 
-from rdq_runner.database.configuration_errors import Misconfigured, needs
+from rdq_runner.database.configuration_errors import Misconfigured, lacks_function, needs
 from rdq_runner.database.functions import Functions
 from rdq_runner.database.rows import Claim
 from rdq_runner.database.session_loop import Loop
@@ -123,6 +123,8 @@ class Claims(Loop):
         self._ask_at = math.inf  # when to ask for their next due task, after a claim
         self._look_again = LookAgain(database.tuning.look_again_seconds, plan.poll_seconds)
         self._candidates = Candidates()
+        self._has_skipped = False  # the last claims left out a part that has room
+        self._may_reclaim = True  # without the right to rdq.reclaim, no claim is saved
         self._tick_at = 0.0
         self._refresh_at = 0.0
         self._unroutable = LogThrottle()
@@ -134,6 +136,7 @@ class Claims(Loop):
         with needs(rdq, "worker", self._plan.queues):
             check_schema(rdq)
         self._clock_ahead = rdq.clock() - time.monotonic()
+        self._may_reclaim = True
 
     def exchange(self, successes: Successes) -> None:
         """Report and claim in one call, from another thread, if the runner may claim now.
@@ -309,8 +312,9 @@ class Claims(Loop):
             for part in self._limits.split(queues)
         ]
         # The first claim must not be skipped, because it tells whether the runner can work at all.
-        due_queues = rdq.due_queues if self._has_claimed else list
+        due_queues = rdq.due_queues if self._has_claimed and self._may_reclaim else list
         self._candidates.update([part for part, _ in parts], named, due_queues)
+        self._has_skipped = any(part not in self._candidates for part, _ in parts)
         claimed: list[Claim] = []
         exhausted: list[Queues] = []
         for part, room in parts:
@@ -373,7 +377,9 @@ class Claims(Loop):
 
     def _plan_next(self, rdq: Functions) -> None:
         """Plan a claim for the next due task of the queues that the last claim has emptied."""
-        self._schedule.next_due_in(seconds := self._seconds_until_due(rdq))
+        seconds = self._ask(rdq) if self._has_skipped else rdq.seconds_until_due(self._exhausted)
+        self._candidates.nothing_due_for(seconds if self._may_reclaim else 0.0)
+        self._schedule.next_due_in(seconds)
         if seconds <= 0 and self._candidates.has_guessed:  # no claim may have tried that task
             self._schedule.plan(0.0)
         self._ask_at = math.inf
@@ -381,12 +387,24 @@ class Claims(Loop):
     def _look(self, rdq: Functions) -> None:
         """Ask whether a task is due that nobody has announced, which costs less than a claim."""
         self._look_again.looked()
-        self._schedule.looked(0.0 if self._exhausted == [] else self._seconds_until_due(rdq))
-
-    def _seconds_until_due(self, rdq: Functions) -> float:
-        seconds = rdq.seconds_until_due(self._exhausted)
+        seconds = 0.0 if self._exhausted == [] else self._ask(rdq)
         self._candidates.nothing_due_for(seconds)
-        return seconds
+        self._schedule.looked(seconds)
+
+    def _ask(self, rdq: Functions) -> float:
+        """Return the seconds until a claim is needed, in place of claims that would find nothing.
+
+        Those would have taken back the expired leases, so the question does that too.
+        """
+        if self._may_reclaim:
+            spare = self._outage_grace.spare(self._clock_ahead)
+            try:
+                return rdq.reclaim_and_ask(self._exhausted, spare)
+            except psycopg.Error as error:
+                if not lacks_function(error):
+                    raise
+                self._may_reclaim = False
+        return 0.0
 
     def _claim_from(
         self, rdq: Functions, queues: Sequence[str] | None, most: int, successes: Successes | None

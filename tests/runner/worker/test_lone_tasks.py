@@ -4,9 +4,11 @@ import threading
 from collections import Counter
 from datetime import timedelta
 from types import SimpleNamespace
+from uuid import uuid4
 
 import psycopg
 import pytest
+from psycopg.conninfo import make_conninfo
 
 from rdq_runner import Handlers
 from rdq_runner.database.functions import Functions
@@ -27,6 +29,22 @@ def queues(queue):
 
 
 @pytest.fixture
+def dsn_without(database, db):
+    """Returns the DSN of a worker that lacks a function, as after grants by hand, or None."""
+    role = f"rdq_worker_{uuid4().hex}"
+    db.execute(f"create role {role}")
+    db.execute("select rdq.grant_access(%s, 'worker')", [role])
+
+    def dsn_without(function):
+        if function:
+            db.execute(f"revoke execute on function rdq.{function} from {role}")
+        return make_conninfo(database, options=f"-c role={role}")
+
+    yield dsn_without
+    db.execute(f"drop owned by {role}; drop role {role}")
+
+
+@pytest.fixture
 def calls(monkeypatch):
     """The claims and questions that have ended. `calls.at(moment)` is called around each."""
     calls = SimpleNamespace(ended=[], at=lambda moment: None)
@@ -43,6 +61,9 @@ def calls(monkeypatch):
 
     for name in ("claim", "seconds_until_due", "due_queues"):
         monkeypatch.setattr(Functions, name, spy(name, getattr(Functions, name)))
+    # It is the same question, and one statement too.
+    asks = spy("seconds_until_due", Functions.reclaim_and_ask)
+    monkeypatch.setattr(Functions, "reclaim_and_ask", asks)
     return calls
 
 
@@ -172,6 +193,39 @@ def test_a_runner_that_hears_of_a_task_and_finds_none_looks_again_without_claims
     queue.db.execute("notify rdq_due, 'q'")
     wait_until(lambda: calls.ended[-3:] == ["seconds_until_due"] * 3)
     queue.wait_for("SUCCEEDED", submit(queue.db, "silent"))
+
+
+def abandon(db, name):
+    """Return a task whose lease has expired. Its retry will be due at once."""
+    with db.transaction():
+        db.execute("""select rdq.alter_queue(%s, '{"ladder": ["1 ms"]}')""", [name])
+        task = submit(db, name)
+        db.execute("select rdq.claim(array[%s], 'killed')", [name])
+        db.execute("update rdq.lease set expires_at = clock_timestamp() where runner = 'killed'")
+    return task
+
+
+@pytest.mark.parametrize("lacking", [None, "reclaim"])
+@pytest.mark.parametrize("cause", ["a task of another queue", "a poll"])
+def test_an_expired_lease_in_an_idle_limited_queue_does_not_wait_for_the_tick(
+    queue, queues, calls, dsn_without, start, cause, lacking
+):
+    polls = {"poll_interval": 0.05} if cause == "a poll" else {}
+    start(dsn=dsn_without(lacking), queues=RUNNERS["limited queues"], **NEVER_LOOKS | polls)
+    wait_until(queue.listener)
+    least_cost(queue, calls)
+    task = abandon(queue.db, "silent")
+    if not polls:
+        submit(queue.db, "q")
+    queue.wait_for("SUCCEEDED", task)
+
+
+def test_a_look_takes_back_expired_leases(queue, queues, calls, start):
+    start(queues=NAMES, **only_notices())
+    wait_until(queue.listener)
+    queue.db.execute("notify rdq_due, 'q'")
+    wait_until(lambda: calls.ended[-2:] == ["seconds_until_due"] * 2)
+    queue.wait_for("SUCCEEDED", abandon(queue.db, "silent"))
 
 
 def claim(queue="q", waited_seconds=0.001, lane=None):
