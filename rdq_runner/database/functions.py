@@ -389,6 +389,11 @@ class Functions:
         finally:
             self._connection.remove_notice_handler(on_notice)
 
+    def notifies(self, queues: Sequence[str] | None) -> bool:
+        """Whether all these queues announce their tasks."""
+        [(notifies,)] = self._rows("select rdq.notifies(queues => %s::text[])", [queues])
+        return bool(notifies)
+
     def refused_queues(self, queues: Sequence[str]) -> list[RefusedQueue]:
         """Return those of the queues on which the role cannot work."""
         query = "select queue, code, message, hint from rdq.refused_queues(queues => %s::text[])"

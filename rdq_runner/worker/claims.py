@@ -136,7 +136,6 @@ class Claims(Loop):
         with needs(rdq, "worker", self._plan.queues):
             check_schema(rdq)
         self._clock_ahead = rdq.clock() - time.monotonic()
-        self._may_reclaim = True
 
     def exchange(self, successes: Successes) -> None:
         """Report and claim in one call, from another thread, if the runner may claim now.
@@ -193,6 +192,7 @@ class Claims(Loop):
         if self.queues.names != [] or not self._has_claimed:
             known = {*self._limits.names()}
             self._read_settings(rdq, self.queues.names)
+            self._look_again.refresh(rdq, self.queues.names)
             # Parts of all queues are made of the known ones, so claims have missed a new one.
             if self._has_claimed and not known.issuperset(self._limits.names()):
                 self._schedule.announced()

@@ -11,12 +11,16 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
+import psycopg
+
+from rdq_runner.database.configuration_errors import lacks_function
+from rdq_runner.database.functions import Functions
 from rdq_runner.database.rows import Claim
 
 BUSY_SECONDS: Final = 0.02
 """``rdq._busy_min_age()``: a submit skips its NOTIFY only beside a task that has waited so long."""
 PROMPT_SECONDS: Final = 1.0
-"""Prompt work gives little reason to look, so it counts as if it were this long ago."""
+"""If all queues notify, prompt work gives little reason to look: it counts as this long ago."""
 
 
 def is_prompt(heard: Counter[str | None], claims: Sequence[Claim], seconds: float) -> bool:
@@ -43,12 +47,23 @@ class LookAgain:
         self._first = first
         self._poll = poll
         self._worked_at = -math.inf
+        self._all_notify = False
+        self._may_ask = True  # grants that were made by hand may lack rdq.notifies
         self.at = math.inf
         """By `time.monotonic`; infinity if no look is planned."""
 
+    def refresh(self, rdq: Functions, queues: Sequence[str] | None) -> None:
+        """Find out whether all queues notify. A runner that may not ask assumes that they don't."""
+        try:
+            self._all_notify = self._may_ask and rdq.notifies(queues)
+        except psycopg.Error as error:
+            if not lacks_function(error):
+                raise
+            self._all_notify = self._may_ask = False
+
     def worked(self, *, promptly: bool = False) -> None:
         """Plan the next look, after a claim that has found a task or followed an announcement."""
-        at = time.monotonic() - (PROMPT_SECONDS if promptly else 0.0)
+        at = time.monotonic() - (PROMPT_SECONDS if promptly and self._all_notify else 0.0)
         self._worked_at = max(self._worked_at, at)
         self.looked()
 

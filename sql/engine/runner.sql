@@ -58,6 +58,23 @@ comment on function rdq.refused_queues(text[]) is
 One such queue fails a whole call, which is right at a worker''s start. A running worker asks every few seconds, and
 leaves these queues out of its calls, so that the others go on.';
 
+create or replace function rdq.notifies(queues text[]) returns boolean
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  chosen constant text[] collate "C" := rdq._chosen_queues(queues);
+begin
+  return not exists (select from rdq.queue q where q.queue = any (chosen) and not q.notify);
+end
+$$;
+
+comment on function rdq.notifies(text[]) is
+'Returns whether all these queues have `notify` on. If not, a worker cannot conclude from silence that no task is due.
+Null `queues` means every queue in which the caller may work.
+
+Errors: RD001, RD002, RD007.';
+
 create or replace function rdq.runner_seen(
   runner text,
   host text,

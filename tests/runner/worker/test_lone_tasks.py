@@ -19,6 +19,7 @@ from tests.support.waiting import wait_until
 
 NAMES = ["q", "silent", *(f"other-{number}" for number in range(18))]
 RUNNERS = {"no limits": NAMES, "limited queues": dict.fromkeys(NAMES, 2)}
+FAR_AHEAD = 1e10
 NEVER_LOOKS = only_notices(look_again_seconds=3600.0)
 
 
@@ -253,6 +254,27 @@ def test_a_claim_is_prompt_only_if_it_got_each_announced_task_before_a_submit_co
     assert is_prompt(Counter(heard), claims, seconds) is expected
 
 
+@pytest.mark.parametrize(
+    ("names", "lacking", "first_look"),
+    [(["q"], None, 1.1), (NAMES, None, 0.1), (None, None, 0.1), (["q"], "notifies", 0.1)],
+    ids=["all notify", "one does not", "one of all queues does not", "rights by hand"],
+)
+def test_prompt_work_puts_off_the_next_look_only_if_all_queues_notify(
+    queue, queues, dsn_without, start, monkeypatch, names, lacking, first_look
+):
+    planned, worked = [], LookAgain.worked
+
+    def work_promptly(schedule, *, promptly=False):
+        worked(schedule, promptly=True)
+        planned.append(schedule.at)
+
+    monkeypatch.setattr(look_again, "time", SimpleNamespace(monotonic=lambda: FAR_AHEAD))
+    monkeypatch.setattr(LookAgain, "worked", work_promptly)
+    start(dsn=dsn_without(lacking), queues=names, **only_notices())
+    wait_until(lambda: planned)
+    assert planned[0] - FAR_AHEAD == pytest.approx(first_look, abs=0.01)
+
+
 def test_the_runner_knows_when_a_submit_takes_workers_for_busy(db):
     assert db.execute("select rdq._busy_min_age()").fetchone()[0].total_seconds() == BUSY_SECONDS
 
@@ -266,10 +288,11 @@ def test_the_runner_knows_when_a_submit_takes_workers_for_busy(db):
     ],
     ids=["late work", "prompt work", "prompt work ends no looks"],
 )
-def test_looks_come_at_doubling_intervals_up_to_the_poll(monkeypatch, works, looks):
+def test_looks_come_at_doubling_intervals_up_to_the_poll(db, monkeypatch, works, looks):
     times = [0.0]
     monkeypatch.setattr(look_again, "time", SimpleNamespace(monotonic=lambda: times[-1]))
     schedule = LookAgain(first=0.1, poll=5.0)
+    schedule.refresh(Functions(db), None)
     for promptly in works:
         schedule.worked(promptly=promptly)
     while schedule.at < 60:
