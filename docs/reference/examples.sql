@@ -28,8 +28,8 @@ select * from rdq.policies('{payments}');
 -- rdq.refused_queues
 select queue, code, message from rdq.refused_queues('{payments,legacy}');
 
--- rdq.notifies
-select rdq.notifies('{payments}');
+-- rdq.needs_looks
+select rdq.needs_looks('{payments}');
 
 -- rdq.submit
 select rdq.submit('payments', 'charge', '{"order": 1}'::json, dedupe_key => 'order 1');

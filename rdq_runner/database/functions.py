@@ -389,10 +389,10 @@ class Functions:
         finally:
             self._connection.remove_notice_handler(on_notice)
 
-    def notifies(self, queues: Sequence[str] | None) -> bool:
-        """Whether all these queues announce their tasks."""
-        [(notifies,)] = self._rows("select rdq.notifies(queues => %s::text[])", [queues])
-        return bool(notifies)
+    def needs_looks(self, queues: Sequence[str] | None) -> bool:
+        """Whether a task of the queues can become due between two polls without a notification."""
+        [(needs_looks,)] = self._rows("select rdq.needs_looks(queues => %s::text[])", [queues])
+        return bool(needs_looks)
 
     def refused_queues(self, queues: Sequence[str]) -> list[RefusedQueue]:
         """Return those of the queues on which the role cannot work."""

@@ -20,7 +20,7 @@ from rdq_runner.database.rows import Claim
 BUSY_SECONDS: Final = 0.02
 """``rdq._busy_min_age()``: a submit skips its NOTIFY only beside a task that has waited so long."""
 PROMPT_SECONDS: Final = 1.0
-"""If all queues notify, prompt work gives little reason to look: it counts as this long ago."""
+"""Unless ``rdq.needs_looks``, prompt work gives little reason to look: it counts as this old."""
 
 
 def is_prompt(heard: Counter[str | None], claims: Sequence[Claim], seconds: float) -> bool:
@@ -47,23 +47,23 @@ class LookAgain:
         self._first = first
         self._poll = poll
         self._worked_at = -math.inf
-        self._all_notify = False
-        self._may_ask = True  # grants that were made by hand may lack rdq.notifies
+        self._needs_looks = True
+        self._may_ask = True  # grants that were made by hand may lack rdq.needs_looks
         self.at = math.inf
         """By `time.monotonic`; infinity if no look is planned."""
 
     def refresh(self, rdq: Functions, queues: Sequence[str] | None) -> None:
-        """Find out whether all queues notify. A runner that may not ask assumes that they don't."""
+        """Find out whether the queues need looks even after prompt work. In doubt, they do."""
         try:
-            self._all_notify = self._may_ask and rdq.notifies(queues)
+            self._needs_looks = not self._may_ask or rdq.needs_looks(queues)
         except psycopg.Error as error:
             if not lacks_function(error):
                 raise
-            self._all_notify = self._may_ask = False
+            self._needs_looks, self._may_ask = True, False
 
     def worked(self, *, promptly: bool = False) -> None:
         """Plan the next look, after a claim that has found a task or followed an announcement."""
-        at = time.monotonic() - (PROMPT_SECONDS if promptly and self._all_notify else 0.0)
+        at = time.monotonic() - (PROMPT_SECONDS if promptly and not self._needs_looks else 0.0)
         self._worked_at = max(self._worked_at, at)
         self.looked()
 

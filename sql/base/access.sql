@@ -173,7 +173,7 @@ as $$
     ('worker', '{worker, upkeep}',
       '{version, revision, my_access, exchange, claim, claim_ahead, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
         upkeep, is_idle, wake_workers, unless_locked, is_edited, refused_queues, hand_back, may_resend, complete_resent,
-        snooze, snooze_many, save_checkpoint, load_checkpoint, save_result, declare_policies, notifies,
+        snooze, snooze_many, save_checkpoint, load_checkpoint, save_result, declare_policies, needs_looks,
         policies, callbacks, callbacks_by_protocol, runner_seen, runner_gone, abandon_claim, redelivery, source_seen, take_in, origins, sent, settle,
         sent_to, source_findings, source_problem, hold_back, unread, unread_behind, sighted, settle_read,
         withhold, letters_to_review, review_letters, left_out, source_groups, group_warnings,

@@ -58,19 +58,29 @@ comment on function rdq.refused_queues(text[]) is
 One such queue fails a whole call, which is right at a worker''s start. A running worker asks every few seconds, and
 leaves these queues out of its calls, so that the others go on.';
 
-create or replace function rdq.notifies(queues text[]) returns boolean
+create or replace function rdq.needs_looks(queues text[]) returns boolean
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
   chosen constant text[] collate "C" := rdq._chosen_queues(queues);
+  -- A worker with this poll interval learns of any later retry in time.
+  usual_poll constant interval := '5 seconds';
 begin
-  return not exists (select from rdq.queue q where q.queue = any (chosen) and not q.notify);
+  return exists (
+    select
+    from rdq.queue q
+    -- Without a ladder, the first delay is the shortest.
+    cross join unnest(coalesce(q.ladder, array[least(q.backoff_base, q.backoff_cap)])) d (delay)
+    -- A retry without a delay is announced.
+    where q.queue = any (chosen) and (not q.notify or d.delay > '0' and d.delay * (1 - q.jitter) < usual_poll)
+  );
 end
 $$;
 
-comment on function rdq.notifies(text[]) is
-'Returns whether all these queues have `notify` on. If not, a worker cannot conclude from silence that no task is due.
+comment on function rdq.needs_looks(text[]) is
+'Returns whether tasks can come unannounced between two polls. That is so if one of the queues has `notify` off, or can
+have a retry with a delay below five seconds, because only the session that schedules a retry knows of it.
 Null `queues` means every queue in which the caller may work.
 
 Errors: RD001, RD002, RD007.';

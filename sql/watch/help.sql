@@ -26,7 +26,7 @@ left join lateral (
       (7, 'lanes', 'lane'),
       (8, 'installation', 'doctor|help|version|revision|access|grants|token|audit|runners|^reset$'),
       (9, 'workers', 'claim|runner|work|callbacks|exchange|heartbeat|is_edited|complete|fail|report|release|hand_back|tick|upkeep'),
-      (9, 'workers', 'next_due|notifies|idle|unless|refused|policies|redelivery|may_resend|snooze|^(save|load)_'),
+      (9, 'workers', 'next_due|needs_looks|idle|unless|refused|policies|redelivery|may_resend|snooze|^(save|load)_'),
       (10, 'brokers', '^(source|take_in|origin|sent|settle|unread|sighted|hold_back|awaited|withhold|left_out|group_warnings)|review'),
       (11, 'servers', 'authenticate|session|known')
   ) t (place, topic, names)

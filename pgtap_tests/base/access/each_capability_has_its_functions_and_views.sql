@@ -50,7 +50,7 @@ select pg_temp.can('producer',
   '{version,revision,my_access,uuid_v7,submit,submit_many,submit_row,hand_over,hand_over_many,max_payload_bytes,guard,withdraw}');
 select pg_temp.can('worker', '{version,revision,my_access,exchange,claim,heartbeat,complete,fail,report,release,reclaim,next_due_at,tick,
   work,upkeep,is_idle,wake_workers,unless_locked,claim_ahead,is_edited,refused_queues,hand_back,
-  snooze,snooze_many,save_checkpoint,load_checkpoint,save_result,declare_policies,notifies,
+  snooze,snooze_many,save_checkpoint,load_checkpoint,save_result,declare_policies,needs_looks,
   policies,callbacks,callbacks_by_protocol,runner_seen,runner_gone,abandon_claim,redelivery,may_resend,complete_resent,source_seen,take_in,origins,sent,settle,
   sent_to,source_findings,source_problem,hold_back,unread,unread_behind,sighted,settle_read,
   withhold,letters_to_review,review_letters,left_out,source_groups,group_warnings}');

@@ -256,10 +256,15 @@ def test_a_claim_is_prompt_only_if_it_got_each_announced_task_before_a_submit_co
 
 @pytest.mark.parametrize(
     ("names", "lacking", "first_look"),
-    [(["q"], None, 1.1), (NAMES, None, 0.1), (None, None, 0.1), (["q"], "notifies", 0.1)],
-    ids=["all notify", "one does not", "one of all queues does not", "rights by hand"],
+    [
+        pytest.param(["other-0"], None, 1.1, id="default settings"),
+        pytest.param(["other-0", "silent"], None, 0.1, id="notify off"),
+        pytest.param(["other-0", "q"], None, 0.1, id="short retries"),
+        pytest.param(None, None, 0.1, id="all queues"),
+        pytest.param(["other-0"], "needs_looks", 0.1, id="rights by hand"),
+    ],
 )
-def test_prompt_work_puts_off_the_next_look_only_if_all_queues_notify(
+def test_prompt_work_puts_off_the_next_look_only_if_no_task_can_come_unannounced(
     queue, queues, dsn_without, start, monkeypatch, names, lacking, first_look
 ):
     planned, worked = [], LookAgain.worked

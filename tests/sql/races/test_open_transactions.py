@@ -165,7 +165,7 @@ CALLS = {
         "is_idle": "(array[%(q)s])",
         "wake_workers": "(array[%(q)s])",
         "policies": "(array[%(q)s])",
-        "notifies": "(array[%(q)s])",
+        "needs_looks": "(array[%(q)s])",
         "refused_queues": "(array[%(q)s, 'none'])",
         "is_edited": "(%(held)s::uuid, %(token)s::uuid)",
         "unless_locked": "(array[%(held)s::uuid], array[%(token)s::uuid])",
