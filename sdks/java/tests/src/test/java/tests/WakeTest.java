@@ -1,5 +1,6 @@
 package tests;
 
+import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.lang.reflect.InvocationTargetException;
@@ -12,6 +13,7 @@ import java.util.concurrent.Semaphore;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
 import org.springframework.jdbc.datasource.DelegatingDataSource;
+import rdq.internal.Sql;
 import rdq.worker.Worker;
 
 class WakeTest extends DatabaseTest {
@@ -81,5 +83,12 @@ class WakeTest extends DatabaseTest {
     }
     // The start costs two claims, and a look may overtake a notification. An hour has room for 16 looks.
     assertTrue(claims.get() < 3 * tasks && looks.get() <= 16 * claims.get(), claims + " claims and " + looks + " looks");
+  }
+
+  @Test
+  void theProbeOfTheListenerSucceedsAlthoughItsRowHasNoColumn() throws Exception {
+    try (Connection connection = pool.getConnection()) {
+      assertNull(Sql.execute(connection, "select"));
+    }
   }
 }

@@ -56,7 +56,7 @@ public final class Sql {
         hasRows = statement.getMoreResults();
       }
       ResultSet rows = statement.getResultSet();
-      return hasRows && rows.next() ? rows.getString(1) : null;
+      return hasRows && rows.next() && rows.getMetaData().getColumnCount() > 0 ? rows.getString(1) : null;
     }
   }
 
