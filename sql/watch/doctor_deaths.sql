@@ -108,9 +108,12 @@ begin
     (r.has_given_up or d.error_type = any (cut_short)) is true or case d.reason
       when 'UNROUTABLE' then true
       when 'VANISHED' then true
-      -- Grave if no attempt ended in the minute before its death: the deadline passed while the task waited for a
-      -- worker.
-      when 'DEADLINE' then ((rdq._final_attempt(d.task_id)).finished_at > d.dead_at - patience) is not true
+      -- Grave unless a handler ran it in the minute before its death. Otherwise the deadline passed while the task
+      -- waited for a worker, or while workers handed it back.
+      when 'DEADLINE' then not exists (
+        select from rdq._final_attempt(d.task_id) a
+        where a.finished_at > d.dead_at - patience and rdq._is_result_or_snooze(a.outcome, a.error_type)
+      )
       else false
     end
   from dead d

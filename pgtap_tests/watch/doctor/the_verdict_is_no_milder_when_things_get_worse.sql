@@ -1,7 +1,7 @@
 begin;
 \ir ../../helpers/recovery.psql
 \ir ../../helpers/doctor.psql
-select plan(21);
+select plan(22);
 
 -- Takes these steps, undoes them, and returns the doctor's verdict on the queue after each: W for a warning.
 create function pg_temp.verdicts(settings jsonb, variadic steps text[]) returns text
@@ -95,6 +95,10 @@ select is(
   pg_temp.verdicts('{"recover": false, "max_releases": 2}', $$pg_temp.put('_')$$, :'decline', :'decline', :'decline',
     $$1 / count(*) from rdq.dead where reason = 'UNROUTABLE'$$, :'archive'),
   '..WWW.', 'one task that is handed back, until it dies of that');
+select is(
+  pg_temp.verdicts('{"recover": false, "give_up_after": "30 seconds"}', $$pg_temp.put('_')$$, :'decline', :'decline',
+    $$clock.skip('40 seconds'), pg_temp.tick()$$, $$1 / count(*) from rdq.dead where reason = 'DEADLINE'$$, :'archive'),
+  '..WWW.', 'or of its deadline');
 select is(
   pg_temp.verdicts('{"recover": false, "give_up_after": "1 hour"}', $$pg_temp.put('_'), clock.skip('2 minutes')$$,
     $$clock.skip('1 hour')$$, 'pg_temp.tick()', :'archive'),

@@ -73,7 +73,8 @@ def doctor(
     Work: ten or more tasks of a handler that retry after the same type of error; tasks that are
     overdue or released repeatedly; attempts that hang; a runner that fails where others succeed;
     expired leases; dead letters that were not cancelled, as a warning if ten of a handler are
-    recent; a task that has snoozed for a week; forgotten pauses.
+    recent, or one that timed out, vanished or found no worker; a task that has snoozed for a week;
+    forgotten pauses.
 
     Lanes: dead heads, open breakers and paused lanes, and those in which a breaker or a rate would
     help, in a sample.
