@@ -30,9 +30,9 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.36', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.37', 'dev', '-1.') || '.0', '.')::integer[]
   then
-    set local rdq.upgrade_tables = '{tally,saved_value,run,access,token}';
+    set local rdq.upgrade_tables = '{}';
     set local rdq.upgrade_functions = on;
     execute $rdq_files$-- Begin: what every way of installing does first. It waits for other installations, and takes all locks.
 --
@@ -154,13 +154,18 @@ do $$
 declare
   loads_functions constant boolean := current_setting('rdq.upgrade_functions');
   -- The tables to lock exclusively. As few as possible: a call that waits for us at one table may hold another that we
-  -- need, and then we have to begin again. A missing index shows which releases' steps are still to run.
+  -- need, and then we have to begin again. A missing index or column shows which releases' steps are still to run.
   tables constant name[] := current_setting('rdq.upgrade_tables')::name[] || case
     when loads_functions and to_regclass('rdq.trip_unread') is null then '{attempt,dead,dedupe,gate,redriven,source,trip}'
     when loads_functions and to_regclass('rdq.trip_by_offset') is null then '{attempt,dedupe,gate,redriven,source,trip}'
     when loads_functions and to_regclass('rdq.trip_silent') is null then '{dedupe,trip}'
   end::name[] || case
     when loads_functions and to_regclass('rdq.lease_by_place') is null then '{source}'
+  end::name[] || case
+    when loads_functions and (
+      select count(*) < 2 from pg_attribute
+      where (attrelid, attname) in ((to_regclass('rdq.saved_value'), 'changed_at'), (to_regclass('rdq.token'), 'stamp'))
+    ) then '{access,run,saved_value,tally,token}'
   end::name[];
   -- These tables only gain indexes, so a SHARE lock is enough, and readers need not wait while they hold other locks.
   indexed constant name[] := case
@@ -312,7 +317,7 @@ begin
 end
 $$;
 $rdq_files$;
-    if to_regclass('rdq.cause_note') is null then execute $rdq_files$-- What rdq holds. A task is written once; its ticket, one small row, says where it is:
+    if not (to_regclass('rdq.cause_note') is not null) then execute $rdq_files$-- What rdq holds. A task is written once; its ticket, one small row, says where it is:
 --
 --   rdq.due    waiting          rdq.dead     a dead letter
 --   rdq.lease  held             no ticket    the last attempt succeeded
@@ -1016,7 +1021,7 @@ create table if not exists rdq.cause_note (
   primary key (queue, fingerprint)
 );
 $rdq_files$; end if;
-    if to_regclass('rdq.trip_unread') is null then execute $rdq_files$-- Sessions of the console from which somebody has signed out, until their cookies expire. The key serves both the lookup
+    if not (to_regclass('rdq.trip_unread') is not null) then execute $rdq_files$-- Sessions of the console from which somebody has signed out, until their cookies expire. The key serves both the lookup
 -- and the pruning.
 create table if not exists rdq.ended_session (
   expires_at timestamptz not null,
@@ -1289,7 +1294,7 @@ alter table rdq.source
 create index if not exists trip_by_content on rdq.trip (digest, presumed, claimed_at) where letter_id is null;
 create index if not exists trip_unread on rdq.trip (queue, destination, sent_at) where sent_at is not null and locator is not null and read_at is null;
 $rdq_files$; end if;
-    if to_regclass('rdq.trip_by_offset') is null then execute $rdq_files$-- Settings of a queue that have no column in rdq.queue: see sql/engine/settings.sql.
+    if not (to_regclass('rdq.trip_by_offset') is not null) then execute $rdq_files$-- Settings of a queue that have no column in rdq.queue: see sql/engine/settings.sql.
 create table if not exists rdq.queue_setting (
   queue text collate "C" not null,
   setting text collate "C" not null,
@@ -1563,7 +1568,7 @@ alter table rdq.source add column if not exists problem text collate "C";
 -- The open trip whose record a Kafka letter names.
 create index if not exists trip_by_offset on rdq.trip (queue, (locator -> 'offset')) where sent_at is not null and locator ? 'offset';
 $rdq_files$; end if;
-    if to_regclass('rdq.trip_silent') is null then execute $rdq_files$-- The periodic work that has failed or was slow: see sql/upkeep/faults.sql.
+    if not (to_regclass('rdq.trip_silent') is not null) then execute $rdq_files$-- The periodic work that has failed or was slow: see sql/upkeep/faults.sql.
 create table if not exists rdq.upkeep_fault (
   part text collate "C" not null,
   subject text collate "C" not null,
@@ -1712,7 +1717,7 @@ create index if not exists trip_presumed on rdq.trip (queue, (locator -> 'offset
 create index if not exists trip_returned on rdq.trip (queue, destination, claimed_at) where marked is not null;
 create index if not exists trip_silent on rdq.trip (queue, destination, claimed_at) where marked is null and has_successor is null;
 $rdq_files$; end if;
-    if to_regclass('rdq.lease_by_place') is null then execute $rdq_files$-- The marks of withdrawn tasks: see sql/engine/withdrawn.sql.
+    if not (to_regclass('rdq.lease_by_place') is not null) then execute $rdq_files$-- The marks of withdrawn tasks: see sql/engine/withdrawn.sql.
 create table if not exists rdq.withdrawal (
   task_id uuid not null,
   id uuid not null default gen_random_uuid(),
@@ -1736,7 +1741,7 @@ alter table rdq.source add column if not exists awaited_groups text[] collate "C
 -- The places that tasks keep while they are claimed ahead: see sql/engine/place.sql.
 create index if not exists lease_by_place on rdq.lease (queue, seq) where lane_id is null and seq is not null;
 $rdq_files$; end if;
-    if to_regclass('rdq.recovery_task_by_failure') is null then execute $rdq_files$-- What the chat has heard of an incident: see sql/incidents/named.sql. These are no columns of rdq.incident_record,
+    if not (to_regclass('rdq.recovery_task_by_failure') is not null) then execute $rdq_files$-- What the chat has heard of an incident: see sql/incidents/named.sql. These are no columns of rdq.incident_record,
 -- because a tick of an earlier release would fail if that row type changed under it.
 create table if not exists rdq.incident_news (
   incident_id uuid primary key,
@@ -1760,7 +1765,7 @@ create index if not exists incident_by_start_and_id on rdq.incident_record (stre
 create index if not exists recovery_task_by_failure on rdq.recovery_task (incident_id, failed_at)
   where due_at is not null and failed_at is not null;
 $rdq_files$; end if;
-    if to_regclass('rdq.lease_by_lane_expiry') is null then execute $rdq_files$-- What keeps limits cheap under an old snapshot: see sql/engine/horizon.sql, floor.sql and sql/lanes/spill.sql.
+    if not (to_regclass('rdq.lease_by_lane_expiry') is not null) then execute $rdq_files$-- What keeps limits cheap under an old snapshot: see sql/engine/horizon.sql, floor.sql and sql/lanes/spill.sql.
 create table if not exists rdq.horizon (
   era bigint not null,
   announced_at timestamptz not null,
@@ -1810,7 +1815,7 @@ create table if not exists rdq.upkeep_mark (
 create index if not exists lease_by_lane_expiry on rdq.lease (lane_id, expires_at, claimed_at)
   where lane_id is not null;
 $rdq_files$; end if;
-    if to_regclass('rdq.saved_value') is null then execute $rdq_files$-- Deadlines of parked tasks: see _park() in sql/lanes/order.sql.
+    if not (to_regclass('rdq.saved_value') is not null) then execute $rdq_files$-- Deadlines of parked tasks: see _park() in sql/lanes/order.sql.
 create table if not exists rdq.parked_deadline (
   task_id uuid not null,
   life integer not null,
@@ -1829,7 +1834,7 @@ create table if not exists rdq.saved_value (
   primary key (task_id, kind)
 ) with (fillfactor = 70);
 $rdq_files$; end if;
-    execute $rdq_files$-- The counts for busy failures and for progress: see sql/engine/spending.sql. A row that lacks them is not used.
+    if not (exists (select from pg_attribute where attrelid = to_regclass('rdq.saved_value') and attname = 'changed_at') and exists (select from pg_attribute where attrelid = to_regclass('rdq.token') and attname = 'stamp')) then execute $rdq_files$-- The counts for busy failures and for progress: see sql/engine/spending.sql. A row that lacks them is not used.
 alter table rdq.tally
   add column if not exists doubtful integer,
   add column if not exists expired integer,
@@ -1858,7 +1863,7 @@ alter table rdq.access
 alter table rdq.token
   add column if not exists role_oid oid,
   add column if not exists stamp text collate "C";
-$rdq_files$;
+$rdq_files$; end if;
     execute $rdq_files$-- Reshape: drops those functions of early schemas that return other columns today, because CREATE OR REPLACE cannot
 -- change a result. An old function is known by lacking newest_column. The results of all later functions are on record
 -- in tests/surface and cannot change, so this list is final.
@@ -2310,7 +2315,7 @@ as $$
   from pg_catalog.pg_class c
   where c.relnamespace = 'rdq'::regnamespace
     and (
-      c.relkind = 'r' and c.relname in (select e.table_name from rdq._expected_indexes() e)
+      c.relkind in ('r', 'p') and c.relname in (select e.table_name from rdq._expected_indexes() e)
       or c.relkind = 'v' and 'view ' || c.relname in (select unnest(rdq._loaded_names()))
     )
 $$;
@@ -2963,7 +2968,7 @@ $$;
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.36';
+return '0.2.37';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
@@ -3182,7 +3187,7 @@ begin
     with stale as (
       delete from rdq.access a
       where rdq._is_stale_role(a.role_oid, a.rolname, a.stamp, rdq._stamp(here, a.xmin))
-        and not (keeps_old and a.stamp is null and not rdq._is_restored_without(a.role, a.capability, a.xmin))
+        and not (keeps_old and a.stamp is null and not rdq._is_inherited(a.role, a.capability, a.queues, a.xmin))
       returning a.*, a.xmin
     )
     -- is_moved is null for an old row.
@@ -3195,7 +3200,13 @@ begin
         coalesce(was.rolname, was.role::text), was.capability, was.queues));
       continue;
     end if;
-    if was.is_moved is not false and rdq._is_restored_without(was.oid, was.capability, was.xmin) then
+    if was.is_moved and rdq._is_restored_without(was.oid, was.capability, was.xmin)
+      or was.is_moved is null and rdq._is_inherited(was.oid, was.capability, was.queues, was.xmin)
+    then
+      raise warning 'the access of role % as % no longer applies: it has no privilege of that, so a restore may have '
+        'given it that of a dropped role. If it is its own: select rdq.grant_access(%, %, %);',
+        quote_ident(was.new_name), was.capability,
+        quote_literal(was.new_name), quote_literal(was.capability), quote_literal(was.queues);
       was.oid := null;
     end if;
     perform rdq._put_access(was.oid, coalesce(was.new_name, was.rolname), was.capability, was.queues);
@@ -3225,6 +3236,30 @@ begin
       select from pg_proc p, aclexplode(p.proacl) e
       where p.pronamespace = 'rdq'::regnamespace and p.proname = any (needing) and pg_has_role(role, e.grantee, 'usage')
     );
+end
+$$;
+
+-- Tells whether an old row has met the wrong role. An old row does not show whether it was ever restored, and its role
+-- may lack the privileges on purpose, as one does that only calls the application's security definer functions. So the
+-- row stands if the audit says that this very role was given it.
+create or replace function rdq._is_inherited(role oid, capability text, queues text[], row_xmin xid) returns boolean
+language plpgsql stable
+as $$
+declare
+  access constant jsonb := rdq._audited_access(pg_get_userbyid(role), capability, queues);
+begin
+  if not rdq._is_restored_without(role, capability, row_xmin) then
+    return false;
+  end if;
+  -- Walks audit_by_queue. After a revocation, "after" is null.
+  return access is distinct from (
+    select a.after
+    from rdq.audit a
+    where a.queue is null and a.action in ('grant_access', 'revoke_access')
+      and coalesce(a.after, a.before) @> (access - 'queues')
+    order by a.at desc, a.id desc
+    limit 1
+  );
 end
 $$;
 
@@ -5208,7 +5243,8 @@ declare
   moment constant timestamptz := rdq._now();
   wait interval := rdq._parse_retry_after(retry_after);
 begin
-  if wait is null and retry_after <> 'null' then
+  -- Many clients give an empty text for a header that is missing.
+  if wait is null and retry_after not in ('null', '""') then
     wait := rdq._header_time((rdq._header_items(left(retry_after #>> '{}', 256)))[1], moment) - moment;
     if wait is null then
       raise warning 'the retry_after of a failure is neither a duration nor a date, so it is ignored';
@@ -14870,6 +14906,33 @@ comment on function rdq.refused_queues(text[]) is
 
 One such queue fails a whole call, which is right at a worker''s start. A running worker asks every few seconds, and
 leaves these queues out of its calls, so that the others go on.';
+
+create or replace function rdq.needs_looks(queues text[]) returns boolean
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  chosen constant text[] collate "C" := rdq._chosen_queues(queues);
+  -- A worker with this poll interval learns of any later retry in time.
+  usual_poll constant interval := '5 seconds';
+begin
+  return exists (
+    select
+    from rdq.queue q
+    -- Without a ladder, the first delay is the shortest.
+    cross join unnest(coalesce(q.ladder, array[least(q.backoff_base, q.backoff_cap)])) d (delay)
+    -- A retry without a delay is announced.
+    where q.queue = any (chosen) and (not q.notify or d.delay > '0' and d.delay * (1 - q.jitter) < usual_poll)
+  );
+end
+$$;
+
+comment on function rdq.needs_looks(text[]) is
+'Returns whether tasks can come unannounced between two polls. That is so if one of the queues has `notify` off, or can
+have a retry with a delay below five seconds, because only the session that schedules a retry knows of it.
+Null `queues` means every queue in which the caller may work.
+
+Errors: RD001, RD002, RD007.';
 
 create or replace function rdq.runner_seen(
   runner text,
@@ -27585,7 +27648,6 @@ as $$
 declare
   -- So many attempts are read from the start of the letter's current life, and as many from its end.
   most_read constant integer := 50;
-  last_no constant integer := (select max(a.attempt_no) from rdq.attempt a where a.task_id = letter.task_id);
   first_no integer := 1;
 begin
   -- This letter came from a broker, whose consumer has itself declared the message failed. So its outcome is not in
@@ -27596,17 +27658,27 @@ begin
   if letter.life > 0 then
     select h.first_no into first_no from rdq._life_counts(letter.task_id, letter.life, has_history => true) h;
   end if;
-  -- Reads attempt_pkey.
+  -- Reads attempt_pkey; a second time only if the life is longer than the first part.
   return exists (
-    select
-    from (values (greatest(last_no - most_read + 1, first_no)), (first_no)) e (from_no)
-    cross join lateral (
+    with early as materialized (
       select a as attempt from rdq.attempt a
-      where a.task_id = letter.task_id and a.attempt_no >= e.from_no and a.life = letter.life
-        and rdq._leaves_doubt(a.outcome, a.error_class, a.error_type, a.detail) and a.attempt_no < e.from_no + most_read
-      offset 0
-    ) a
-    where not rdq._was_turned_down(a.attempt)
+      where a.task_id = letter.task_id and a.attempt_no >= first_no order by a.attempt_no limit most_read
+    )
+    select
+    from (
+      table early
+      union all
+      (
+        select a from rdq.attempt a
+        where a.task_id = letter.task_id and (select count(*) from early) = most_read
+        order by a.attempt_no desc limit most_read
+      )
+    ) r
+    where case
+      when (r.attempt).life = letter.life
+        and rdq._leaves_doubt((r.attempt).outcome, (r.attempt).error_class, (r.attempt).error_type, (r.attempt).detail)
+      then not rdq._was_turned_down(r.attempt)
+    end
   );
 end
 $$;
@@ -41845,8 +41917,8 @@ $$;
 --   pinned      a type that a function needs for the rest of the session, or null. PL/pgSQL looks up the type of a
 --               variable once, and no command makes it forget. Only a row that is never assigned as a whole outlives
 --               its type.
---   is_planned  whether a plan may hold the oid of such a type. PostgreSQL renews a plan that reads a dropped table,
---               but not one that has only its row type.
+--   is_planned  whether a plan may depend on such a type. PostgreSQL renews a plan that reads a dropped table, but not
+--               one that has only its row type, or the type of one of its columns.
 create or replace function rdq._type_uses(kept oid[], out pinned text, out is_planned boolean)
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
@@ -41906,6 +41978,8 @@ begin
       end loop;
       is_planned := is_planned or rdq._uses_row_type(code, leftover.name);
     end loop;
+    -- If no code has the table's name, that is computed, and any code may use the table.
+    is_planned := is_planned or not found;
   end loop;
 end
 $$;
@@ -41918,19 +41992,13 @@ language plpgsql immutable
 as $$
 declare
   name constant text := '_?' || regexp_replace(table_name, E'\\W', '.', 'g');  -- with _, it is the array type
-  no_alias constant text := E'(?!(?:as|group|into|join|left|loop|on|order|select|set|values|where)\\M)';
-  as_table constant text := format(
-    E'\\m(?:analyze|exists|from|into|join|on|table|truncate|update)\\s+(?:pg_temp[.])?"?%s(?!\\w)"?%s',
-    name, E'(?:\\s+(?:as\\s+)?"?' || no_alias || E'(\\w+))?'
-  );
-  names text := name;
+  as_table constant text :=
+    format(E'\\m(?:analyze|exists|from|into|join|on|table|truncate|update)\\s+(?:pg_temp[.])?"?%s(?!\\w)"?', name);
 begin
-  -- A record variable takes on the row type, as in "select l into r from lines l". So if the code has records or
-  -- cursors, a bare alias of the table counts as a use too.
-  if code ~ E'\\m(record|cursor)\\M' then
-    select concat_ws('|', name, string_agg(alias[1], '|')) into names from regexp_matches(code, as_table, 'g') alias;
-  end if;
-  return regexp_replace(code, as_table, ' ', 'g') ~ format(E'(?<!\\w)(%s)(?!\\w|"?[.][\\w"])', names);
+  -- A record variable, or that of a loop over a cursor, takes on the types of what is read into it. A plan that uses
+  -- r.id keeps that type, and the next task may give its table other columns.
+  return code ~ E'(\\mrecord|cursor)\\M'
+    or regexp_replace(code, as_table, ' ', 'g') ~ format(E'(?<!\\w)%s(?!\\w|"?[.][\\w"])', name);
 end
 $$;
 
@@ -44313,7 +44381,7 @@ left join lateral (
       (7, 'lanes', 'lane'),
       (8, 'installation', 'doctor|help|version|revision|access|grants|token|audit|runners|^reset$'),
       (9, 'workers', 'claim|runner|work|callbacks|exchange|heartbeat|is_edited|complete|fail|report|release|hand_back|tick|upkeep'),
-      (9, 'workers', 'next_due|idle|unless|refused|policies|redelivery|may_resend|snooze|^(save|load)_'),
+      (9, 'workers', 'next_due|needs_looks|idle|unless|refused|policies|redelivery|may_resend|snooze|^(save|load)_'),
       (10, 'brokers', '^(source|take_in|origin|sent|settle|unread|sighted|hold_back|awaited|withhold|left_out|group_warnings)|review'),
       (11, 'servers', 'authenticate|session|known')
   ) t (place, topic, names)
@@ -48110,15 +48178,15 @@ begin
       'may_have_happened', (
         select true from left_dead l where l.may_have_happened
         union all
-        -- left_dead has only a few letters, and may miss those with an ambiguous attempt, such as a timeout. So check
-        -- some fifty of the oldest too. Reads the index dead_by_fingerprint.
+        -- left_dead has only a few letters, and may miss those with an ambiguous attempt, such as a timeout. So before
+        -- we advise a redrive at once, check some fifty of the oldest too. Reads the index dead_by_fingerprint.
         select true
         from unnest(prints[:most_doubted]) p (print)
         cross join lateral (
           select d as letter from rdq.dead d
           where d.fingerprint = p.print order by d.dead_at limit greatest(most_doubted / cardinality(prints), 1)
         ) d
-        where exists (table left_dead) and (d.letter).queue = name and (d.letter).reason <> 'CANCELLED'
+        where c.code = 'over' and (d.letter).queue = name and (d.letter).reason <> 'CANCELLED'
           and (only_lane is null or (d.letter).lane_id = only_lane) and rdq._may_have_happened(d.letter)
         limit 1
       )
@@ -49069,8 +49137,8 @@ $$;
 -- Doctor, the deaths: finds dead letters that need a person now.
 --
 -- A problem that the doctor warned of while its tasks were alive must not vanish when they die. So it warns of ten dead
--- tasks of one handler, and of a single one that no worker took, that hung until its worker died, or that recovery gave
--- up. The warning ends when the letters are redriven, archived, purged or old.
+-- tasks of one handler, and of a single one that no worker took, whose last attempt never ended by itself, or that
+-- recovery gave up. The warning ends when the letters are redriven, archived, purged or old.
 
 -- Reports, for each queue, up to three handlers with many recent dead letters, or with one that is grave by itself.
 create or replace function rdq._doctor_deaths(patterns text[])
@@ -49145,6 +49213,9 @@ declare
   most_incidents constant integer := 20;
   -- The same minute for which _doctor_waiting() lets a task wait for a worker before it warns.
   patience constant interval := '1 minute';
+  -- The error types of an attempt that did not end by itself: its lease expired, its handler_timeout passed, or the
+  -- statement of a handler in SQL was cancelled.
+  cut_short constant text[] := '{LEASE_EXPIRED,rdq_runner.TimedOut,sql.57014}';
 begin
   return query
   with dead as materialized (
@@ -49170,12 +49241,15 @@ begin
   )
   select
     d.whole,
-    r.has_given_up is true or case d.reason
+    (r.has_given_up or d.error_type = any (cut_short)) is true or case d.reason
       when 'UNROUTABLE' then true
       when 'VANISHED' then true
-      -- Grave if no attempt ended in the minute before its death: the deadline passed while the task waited for a
-      -- worker.
-      when 'DEADLINE' then ((rdq._final_attempt(d.task_id)).finished_at > d.dead_at - patience) is not true
+      -- Grave unless a handler ran it in the minute before its death. Otherwise the deadline passed while the task
+      -- waited for a worker, or while workers handed it back.
+      when 'DEADLINE' then not exists (
+        select from rdq._final_attempt(d.task_id) a
+        where a.finished_at > d.dead_at - patience and rdq._is_result_or_snooze(a.outcome, a.error_type)
+      )
       else false
     end
   from dead d
@@ -53458,7 +53532,7 @@ as $$
     ('worker', '{worker, upkeep}',
       '{version, revision, my_access, exchange, claim, claim_ahead, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
         upkeep, is_idle, wake_workers, unless_locked, is_edited, refused_queues, hand_back, may_resend, complete_resent,
-        snooze, snooze_many, save_checkpoint, load_checkpoint, save_result, declare_policies,
+        snooze, snooze_many, save_checkpoint, load_checkpoint, save_result, declare_policies, needs_looks,
         policies, callbacks, callbacks_by_protocol, runner_seen, runner_gone, abandon_claim, redelivery, source_seen, take_in, origins, sent, settle,
         sent_to, source_findings, source_problem, hold_back, unread, unread_behind, sighted, settle_read,
         withhold, letters_to_review, review_letters, left_out, source_groups, group_warnings,
