@@ -45,7 +45,7 @@ ADAPTED: Final[dict[str, str]] = {
     r'match=r"rdq\.grants was in use"': 'match="rdq.endpoints was in use"',
     # Private: rdq keeps a list of its own functions, which a test must keep in step.
     '", ".join(name for (name,) in retired))': (
-        '", ".join(name for (name,) in retired) + ";" + """do $$ begin execute format('
+        '", ".join(name for (name,) in retired))\n    execute(dsn, """do $$ begin execute format('
         "'create or replace function rdq._loaded_names() returns text[] language sql stable"
         " return %L::text[]', array(select n from unnest(rdq._loaded_names()) n"
         " where left(n, 1) <> '_' or n in (select proname from pg_proc"
@@ -92,6 +92,14 @@ ADAPTED: Final[dict[str, str]] = {
     '8 if lane == "retrying" else 1': '8 if lane == "retrying" else None',
     '''\'{"recover": true}\')""")\n        submit(db, "dead", key="old")''': (
         '''\'{"recover": true, "max_attempts": 1}\')""")\n        submit(db, "dead", key="old")'''
+    ),
+    # Corrected: "one crash no longer ends a letter's recovery", so the checker must allow that.
+    'l.attempts[l.beyond-1].Outcome != "FAILED"': (
+        "!slices.ContainsFunc(l.attempts[:l.beyond],"
+        ' func(a *record) bool { return a.Outcome == "FAILED" })'
+    ),
+    '"it died of a crash":         {func(s *story) {': (
+        '"it died of crashes": {func(s *story) { s.attempts[0].Outcome = "LEASE_EXPIRED";'
     ),
     # Corrected: "The doctor warns of recent dead letters". All its other findings are compared.
     "assert shift.findings() == {}": 'assert all("have died" in f for f in shift.findings())',
