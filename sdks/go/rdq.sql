@@ -30,7 +30,7 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.37', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.38', 'dev', '-1.') || '.0', '.')::integer[]
   then
     set local rdq.upgrade_tables = '{}';
     set local rdq.upgrade_functions = on;
@@ -2968,7 +2968,7 @@ $$;
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.37';
+return '0.2.38';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
@@ -41937,6 +41937,19 @@ declare
   -- does not match a declaration with a column's %type.
   declaration constant text :=
     E'^\\s*(\\w+|"[^"]+")\\s+(?:constant\\s+)?(?:pg_temp[.])?"?(\\w+)\\M"?(?:%rowtype)?\\s*([^.%"\\s].*)?$';
+  -- The application's functions. pg_proc has no index by schema, and to read past all of rdq's would cost more than
+  -- the task. So this walks pg_depend_reference_index.
+  functions constant oid[] := array (
+    select d.objid
+    from pg_namespace n
+    cross join lateral (
+      select d.classid, d.objid from pg_depend d
+      where d.refclassid = 'pg_namespace'::regclass and d.refobjid = n.oid
+      offset 0
+    ) d
+    where n.nspname not in ('rdq', 'information_schema') and not starts_with(n.nspname, 'pg_')
+      and d.classid = 'pg_proc'::regclass
+  );
   leftover record;
   code text;
   variable text[];
@@ -41953,13 +41966,9 @@ begin
     is_planned := is_planned or not leftover.is_table;
     for code in
       select distinct regexp_replace(lower(p.prosrc), ignored, ' ', 'g')
-      from (
-        select p.prosrc from pg_proc p
-        where not rdq._is_built_in(p.oid) and p.pronamespace not in ('rdq'::regnamespace, pg_my_temp_schema())
-        offset 0
-      ) p
+      from pg_proc p
       cross join unnest(array[comments, comments_and_strings]) ignored
-      where strpos(lower(p.prosrc), leftover.name) > 0
+      where p.oid = any (functions) and strpos(lower(p.prosrc), leftover.name) > 0
     loop
       for variable in
         select parts

@@ -83,6 +83,19 @@ declare
   -- does not match a declaration with a column's %type.
   declaration constant text :=
     E'^\\s*(\\w+|"[^"]+")\\s+(?:constant\\s+)?(?:pg_temp[.])?"?(\\w+)\\M"?(?:%rowtype)?\\s*([^.%"\\s].*)?$';
+  -- The application's functions. pg_proc has no index by schema, and to read past all of rdq's would cost more than
+  -- the task. So this walks pg_depend_reference_index.
+  functions constant oid[] := array (
+    select d.objid
+    from pg_namespace n
+    cross join lateral (
+      select d.classid, d.objid from pg_depend d
+      where d.refclassid = 'pg_namespace'::regclass and d.refobjid = n.oid
+      offset 0
+    ) d
+    where n.nspname not in ('rdq', 'information_schema') and not starts_with(n.nspname, 'pg_')
+      and d.classid = 'pg_proc'::regclass
+  );
   leftover record;
   code text;
   variable text[];
@@ -99,13 +112,9 @@ begin
     is_planned := is_planned or not leftover.is_table;
     for code in
       select distinct regexp_replace(lower(p.prosrc), ignored, ' ', 'g')
-      from (
-        select p.prosrc from pg_proc p
-        where not rdq._is_built_in(p.oid) and p.pronamespace not in ('rdq'::regnamespace, pg_my_temp_schema())
-        offset 0
-      ) p
+      from pg_proc p
       cross join unnest(array[comments, comments_and_strings]) ignored
-      where strpos(lower(p.prosrc), leftover.name) > 0
+      where p.oid = any (functions) and strpos(lower(p.prosrc), leftover.name) > 0
     loop
       for variable in
         select parts

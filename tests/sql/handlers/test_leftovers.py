@@ -299,3 +299,20 @@ def test_a_temporary_type_stays_if_a_variable_would_fail_without_it(
 
     assert_all_done(db)
     assert ("scratch" in column(session, TABLES)) == stays
+
+
+@pytest.mark.parametrize("schema", ["public", "other"])
+def test_the_code_of_every_schema_is_searched_but_rdqs_own_is_not_read(db, schema):
+    db.execute(f"""
+        create schema other;
+        create temporary table scratch (id int);
+        create function {schema}.part() returns void language plpgsql
+        as $$ declare v scratch[]; begin end $$""")
+    fetched = "select pg_stat_get_xact_tuples_fetched('pg_proc_oid_index'::regclass)"
+    search = "select pinned from rdq._type_uses('{}')"
+    db.execute(search)  # fills the session's caches of the catalogue
+
+    with db.transaction():
+        before = value(db, fetched)
+        assert value(db, search) == "scratch"
+        assert 1 <= value(db, fetched) - before < 10
