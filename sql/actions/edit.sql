@@ -32,7 +32,9 @@ begin
   end if;
   -- Only dead letters can be edited or moved, so a run that changes its tasks leaves out the retrying ones: retried
   -- without the change, they would only fail again.
-  if num_nonnulls(run.edit, run.to_queue, run.to_handler, run.to_handler_version, run.clear_checkpoint) > 0 then
+  if num_nonnulls(run.edit, run.to_queue, run.to_handler, run.to_handler_version) > 0
+    or rdq._clears_checkpoints(run)
+  then
     run.states := array_remove(run.states, 'retrying');
   end if;
   if run.states = '{}' then

@@ -37,7 +37,7 @@ begin
       )),
       after => case run.verb when 'redrive' then jsonb_strip_nulls(jsonb_build_object(
         'to_queue', run.to_queue, 'to_handler', run.to_handler, 'to_handler_version', run.to_handler_version,
-        'out_of_order', nullif(run.out_of_order, false), 'clear_checkpoint', run.clear_checkpoint
+        'out_of_order', nullif(run.out_of_order, false), 'clear_checkpoint', rdq._clears_checkpoints(run)
       )) end
     );
   end loop;

@@ -127,12 +127,14 @@ language plpgsql
 set lock_timeout = '5s'
 as $$
 begin
+  -- Unlike run.*, unnest() also reads a row that lacks a column: see _clears_checkpoints().
   if run.request_hash is null then
-    insert into rdq.run select run.*;
+    insert into rdq.run select * from unnest(array[run]);
     return true;
   end if;
   begin
-    insert into rdq.run select run.* on conflict (request_hash) where request_hash is not null do nothing;
+    insert into rdq.run select * from unnest(array[run])
+    on conflict (request_hash) where request_hash is not null do nothing;
     return found;
   exception when lock_not_available then
     perform rdq._refuse_busy(format('the %s with this request_id', run.verb));

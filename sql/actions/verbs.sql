@@ -168,9 +168,15 @@ begin
     overrules_until => rdq._overrules_until(run)
   ) r;
   perform rdq._apply_edits(run, moved) where run.edit is not null and moved is not null;
-  perform rdq._clear_checkpoints(run, moved) where run.clear_checkpoint;
+  perform rdq._clear_checkpoints(run, moved) where rdq._clears_checkpoints(run);
 end
 $$;
+
+-- Returns run.clear_checkpoint, which is true or null. A call of 0.7.0 that has waited for the upgrade passes a row
+-- that it has built without this column. PL/pgSQL would fail to read it there, but in an array the row gains a null.
+create or replace function rdq._clears_checkpoints(run rdq.run) returns boolean
+language sql immutable
+return ((array[run])[1]).clear_checkpoint;
 
 -- Returns a copy of a run without its edit, its target and its cut-off time (began_at). It is used for parked letters,
 -- and for letters that the run sends a second time: both go as they are, whenever they died.

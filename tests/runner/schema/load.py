@@ -1,16 +1,10 @@
 """Clients that work beside an upgrade, and rest while their work would show nothing."""
 
 import math
-import re
 import threading
 import time
 
 from tests.support.waiting import FULL, LONGEST_SECONDS
-
-# The one error that an upgrade may cause; test_overtaken_run.py stages it.
-OVERTAKEN = re.compile(
-    'attribute number 54 exceeds number of columns 53|record "run" has no field "clear_checkpoint"'
-)
 
 
 class Client(threading.Thread):

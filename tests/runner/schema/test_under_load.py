@@ -21,7 +21,7 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from rdq_runner.database.version import NEEDED_SCHEMA
-from tests.runner.schema.load import OVERTAKEN, Client, allow, do_a_round
+from tests.runner.schema.load import Client, allow, do_a_round
 from tests.runner.schema.releases import FIFTH, FOURTH, LATEST, SECOND, SEVENTH, SIXTH, THIRD
 from tests.runner.schema.ways import execute, with_psql, with_the_statement
 from tests.support.invariants import assert_conserved
@@ -137,18 +137,8 @@ def operate(problems, db, turn):
     for view in ("app.backlog", "app.causes", "rdq.queue_stats"):
         db.execute(f"select count(*) from {view}")
     if turn % 10 == 0:
-        redrive(db)
+        db.execute("select * from rdq.redrive_where('sql')")
     time.sleep(0.02)
-
-
-def redrive(db):
-    call = "select * from rdq.redrive_where('sql')"
-    try:
-        db.execute(call)
-    except psycopg.Error as error:
-        if not OVERTAKEN.search(str(error)):
-            raise
-        db.execute(call)
 
 
 def over_http(client, turn):
