@@ -35,6 +35,7 @@ from rdq_runner.producers.own_connection import OwnConnection
 from rdq_runner.producers.submit import Submission, TaskOptions
 from rdq_runner.tasks.arguments import check_fit, signature_of
 from rdq_runner.tasks.outcomes import describe
+from rdq_runner.tasks.raised import STANDS_FOR
 from rdq_runner.text import storable
 from rdq_runner.text.logs import log
 
@@ -163,9 +164,9 @@ class Task(celery.Task):  # type: ignore[misc]
         try:
             return super().retry(args, kwargs, exc, throw, *arguments, **options)
         except exceptions.Retry as retry:
-            if is_in_runner(self.request):
+            if is_in_runner(self.request) and isinstance(exc, Exception) and retry.exc is not exc:
                 # Of an error that cannot be pickled, `retry.exc` is a stand-in without its status.
-                retry.rdq_error = exc
+                setattr(retry.exc, STANDS_FOR, exc)
             raise
 
     def signature_from_request(
@@ -272,9 +273,7 @@ def handlers(app: celery.Celery) -> rdq_runner.Handlers:
         ending = trace(call["id"], call["args"], call["kwargs"], {**call, "is_eager": True}).info
         if ending and ending.state != states.IGNORED:
             is_retry = ending.state == states.RETRY and isinstance(ending.retval.exc, Exception)
-            error = ending.retval
-            if is_retry:
-                error = getattr(error, "rdq_error", error.exc)
+            error = ending.retval.exc if is_retry else ending.retval
             check_fit(letter, _unknown_arguments(task, call, error))
             raise error
 

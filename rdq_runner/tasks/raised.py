@@ -17,6 +17,9 @@ from rdq_runner.text.storable import Json
 
 Link = dict[str, Json]
 
+STANDS_FOR: Final = "rdq_stands_for"
+"""The attribute in which a stand-in has the real error. A cause would change its fingerprint."""
+
 _MOST_LINKS: Final = 100
 _MOST_MEMBERS: Final = 100
 # ``rdq._is_busy_failure`` looks no further than the first link that has one of these.
@@ -51,7 +54,8 @@ _IN_DOUBT: Final = ("CANCELLED", "DATA_LOSS", "DEADLINE_EXCEEDED", "INTERNAL", "
 def may_be_in(error: BaseException) -> bool:
     """Tell quickly whether `of` can find anything in an exception. In most, it cannot."""
     kind: type = type(error)
-    return error.__cause__ is not None or _is_special(kind) or hints.may_be_in(error)
+    has_cause = error.__cause__ is not None or STANDS_FOR in vars(error)
+    return has_cause or _is_special(kind) or hints.may_be_in(error)
 
 
 @lru_cache(maxsize=256)
@@ -153,7 +157,7 @@ def _cause(error: BaseException) -> object:
         return error.__context__ if type(error.__context__).__module__ == "smtplib" else None
     for name in names(error) & _WRAPPERS.keys():
         return error.__cause__ or _WRAPPERS[name](error)
-    return error.__cause__
+    return vars(error).get(STANDS_FOR, error.__cause__)
 
 
 def _is_turned_away(call: Any) -> bool:

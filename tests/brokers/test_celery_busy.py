@@ -22,8 +22,9 @@ with Sandbox(sys.argv[1]) as rdq:
 """
 
 
-def test_an_error_that_cannot_be_pickled_keeps_its_status(database, db):
+def test_an_error_that_cannot_be_pickled_keeps_its_status_and_its_stand_in(database, db):
     db.execute("select rdq.create_queue('q')")
     subprocess.run([sys.executable, "-c", PROGRAM, database], check=True)
     attempts = db.execute("select error_type, detail -> 'rdq_busy' from rdq.attempt").fetchall()
-    assert attempts == [("urllib.error.HTTPError", True)] * 2
+    # Error rules may name Celery's stand-in, which is also the type of its dead letters.
+    assert sorted(attempts) == [("OSError", True), ("urllib.error.HTTPError", True)]
