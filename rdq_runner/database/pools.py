@@ -28,6 +28,8 @@ CLOSING_SECONDS: Final = 1.0
 # libpq gives no SQLSTATE when it cannot connect, and each language and pooler has its own words for
 # being full. But only an answer of the server has a severity and two spaces, as in "FATAL:  sorry".
 _SERVER_ANSWER: Final = re.compile(r"\w:  ")
+# While the server shuts down or the database is closed, a connection that is open still works.
+_ADMITS_NOBODY: Final = re.compile("the database system is|not currently accepting connections")
 
 T = TypeVar("T")
 
@@ -121,4 +123,6 @@ class Pools:
 
 def _may_be_full(error: psycopg.Error) -> bool:
     """Whether the server has refused. With a wrong password or no network, closing only loses."""
-    return not isinstance(error, CannotConnect) and bool(_SERVER_ANSWER.search(str(error)))
+    if isinstance(error, CannotConnect) or _ADMITS_NOBODY.search(str(error)):
+        return False
+    return bool(_SERVER_ANSWER.search(str(error)))

@@ -9,6 +9,7 @@ from typing import Any
 import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
+from psycopg.sql import SQL, Identifier
 
 from rdq_runner import Handlers, Runner, Task
 from rdq_runner.database.sessions import Database
@@ -124,5 +125,23 @@ def test_idle_connections_stay_if_their_place_would_help_nobody(
         leads_to[0] = spoil(database, str(tmp_path))
         with pytest.raises(psycopg.OperationalError):
             client.connect()
+        assert not idle.closed
+        pool.stop()
+
+
+def test_idle_connections_stay_if_the_database_admits_nobody(database: str) -> None:
+    other = make_conninfo(database, dbname="postgres")
+    with closing(Database(database, "test")) as client, psycopg.connect(other) as admin:
+        admin.autocommit = True
+        pool = client.pools.new(Connection.close)
+        pool.put(idle := client.connect())
+        allow = SQL("alter database {} allow_connections {}")
+        name = Identifier(idle.info.dbname)
+        admin.execute(allow.format(name, False))
+        try:
+            with pytest.raises(psycopg.OperationalError):
+                client.connect()
+        finally:
+            admin.execute(allow.format(name, True))
         assert not idle.closed
         pool.stop()
