@@ -26,7 +26,8 @@ export type Policy = Readonly<Record<string, number | number[]>>;
 /** The policy of every handler, by queue and name. */
 export type Policies = ReadonlyMap<string, Readonly<Record<string, Policy>>>;
 
-const SETTINGS: Readonly<Record<keyof HandlerOptions, string>> = {
+/** The setting of each option. */
+export const SETTINGS: Readonly<Record<keyof HandlerOptions, string>> = {
   maxAttempts: "max_attempts",
   ambiguousAttempts: "ambiguous_attempts",
   vanishLimit: "vanish_limit",
@@ -37,16 +38,13 @@ const SETTINGS: Readonly<Record<keyof HandlerOptions, string>> = {
   jitter: "jitter",
 };
 
-/** Refuses what would be lost on its way to the database, which checks the ranges. */
+/** Refuses a value that would be lost on its way to the database, which checks the ranges. */
 export function policyOf(handler: string, options: HandlerOptions): Policy {
-  if (typeof options !== "object") throw new TypeError(`the options of the handler ${handler} are no object`);
-  const given = Object.entries<unknown>({ ...options }).filter(([, value]) => value !== undefined);
+  const given = Object.entries<unknown>({ ...options }).filter(
+    ([option, value]) => Object.hasOwn(SETTINGS, option) && value !== undefined,
+  );
   return Object.fromEntries(
     given.map(([option, value]) => {
-      if (!Object.hasOwn(SETTINGS, option)) {
-        const names = Object.keys(SETTINGS).join(", ");
-        throw new TypeError(`the handler ${handler} has the unknown option ${option}; it takes ${names}`);
-      }
       const amount = (each: unknown) => {
         if (typeof each === "number" && Number.isFinite(each)) return option.endsWith("Ms") ? each / 1000 : each;
         throw new TypeError(`${option} of the handler ${handler} has a value that is no finite number`);

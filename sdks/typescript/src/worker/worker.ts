@@ -7,7 +7,7 @@ import type { Handler, Middleware, Task, TaskType, TransactionalHandler } from "
 import { warnOfUnknown } from "../warnings.js";
 import type { Body } from "./attempt.js";
 import { Exchanger } from "./exchanger.js";
-import { type HandlerOptions, type Policy, policyOf } from "./policy.js";
+import { type HandlerOptions, type Policy, policyOf, SETTINGS } from "./policy.js";
 import { type Settings, settingsOf, WORKER_OPTIONS, type WorkerOptions } from "./settings.js";
 import { inTransaction } from "./transaction.js";
 
@@ -41,7 +41,7 @@ export class Worker {
    * Registers the handler of a type, and serves its queue. A payload that cannot be decoded is a dead letter.
    *
    * @param options its own retry policy, such as `{ maxAttempts: 20 }`
-   * @throws TypeError if an option is unknown, or no number
+   * @throws TypeError if the value of an option is no number
    */
   handle<T>(type: TaskType<T>, handler: Handler<NoInfer<T>>, options: HandlerOptions = {}): this {
     return this.#register(type, handler, options, (task, context) =>
@@ -131,6 +131,7 @@ export class Worker {
     checkName("handler", name);
     if (typeof handler !== "function") throw new TypeError(`the handler ${name} is no function`);
     if (bodies.has(name)) throw new Error(`the queue ${queue} has a handler ${name} already`);
+    this.#warnOfUnknown(`the handler ${name}`, options, SETTINGS);
     this.#policies.set(queue, { ...this.#policies.get(queue), [name]: policyOf(name, options) });
     this.#bodies.set(queue, bodies.set(name, body));
     return this;
