@@ -15,8 +15,6 @@ type calls struct {
 	session
 	config *WorkerConfig
 	queues []string // those of the configuration that are served now
-	// problems are those of the last tick. They are logged when they change.
-	problems string
 }
 
 // Reports go through rdq.unless_locked, because claims would have to wait with them.
@@ -227,10 +225,9 @@ func (c *calls) tick(ctx context.Context, spare *float64) (time.Duration, error)
 	err := c.query(ctx, into(&problems, &seconds), `
 		select problems::text, extract(epoch from again_in)::float8
 		from rdq.upkeep(spare => make_interval(secs => $1::float8))`, spare)
-	if problems.Valid && problems.String != c.problems {
+	if problems.Valid {
 		c.log.Warn("rdq: part of the periodic work has failed", "error", problems.String)
 	}
-	c.problems = problems.String
 	return time.Duration(seconds * float64(time.Second)), err
 }
 

@@ -5,7 +5,9 @@ import (
 	"context"
 	"crypto/rand"
 	"io"
+	"log/slog"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -156,4 +158,26 @@ func TestAWorkerThatLosesOnlyItsListenerPollsAndRenewsOnAFullServer(t *testing.T
 	// Only a heartbeat tells of the cancel.
 	b.exec("select rdq.cancel($1::uuid)", id)
 	b.until(func() bool { return b.envelope(id).Attempts[0].LateOutcome == "RELEASED" })
+}
+
+// faultyTicks is a connection on which each tick reports a problem. A real one would reach the other tests.
+type faultyTicks struct{ net.Conn }
+
+func (c faultyTicks) Write(sent []byte) (int, error) {
+	return c.Conn.Write(bytes.ReplaceAll(sent, []byte("problems::text"), []byte("'faulty'::text")))
+}
+
+func TestAProblemOfThePeriodicWorkIsLoggedForAsLongAsItLasts(t *testing.T) {
+	b := newBed(t, func(config *pgxpool.Config) {
+		config.ConnConfig.AfterNetConnect = func(_ context.Context, _ *pgconn.Config, conn net.Conn) (net.Conn, error) {
+			return faultyTicks{conn}, nil
+		}
+	})
+	log := make(logLines, 100)
+	rdq.Handle(b.handlers, succeed)
+	b.start(rdq.WorkerConfig{Logger: slog.New(slog.NewTextHandler(log, nil))})
+	for range 2 {
+		for !strings.Contains(receive(b, log), "faulty") {
+		}
+	}
 }

@@ -133,3 +133,15 @@ test("a worker that loses only its listener polls on a full server", async (t) =
   await until(() => hasStatus(id, "SUCCEEDED"));
   assert.equal([...admitted].filter(({ destroyed }) => destroyed).length, 1);
 });
+
+test("a problem of the periodic work is logged for as long as it lasts", async (t) => {
+  const query = Reflect.get(pg.Client.prototype, "query") as (...given: unknown[]) => unknown;
+  t.mock.method(pg.Client.prototype, "query", function (this: pg.Client, ...given: unknown[]) {
+    const config = given[0] as Partial<pg.QueryConfig>;
+    if (config.text?.includes("rdq.upkeep(")) config.text = "select 'a trigger fails', 0.05, $1::float8";
+    return query.apply(this, given);
+  });
+  const log: string[] = [];
+  start(t, newWorker({}, log).handle(await newType(), String));
+  await until(() => log.filter((line) => line.includes("a trigger fails")).length > 1);
+});

@@ -83,9 +83,6 @@ export function alike(attempts: readonly Attempt[]): Iterable<Attempt[]> {
 
 /** The calls of the exchanger, with a method for each function. `queues` are those served now; `spare` is in seconds. */
 export class Calls {
-  /** Those of the last tick. They are logged when they change. */
-  #problems = "";
-
   constructor(
     readonly session: Session,
     private readonly settings: Settings,
@@ -219,9 +216,7 @@ export class Calls {
     const sql =
       "select problems, date_part('epoch', again_in) from rdq.upkeep(spare => make_interval(secs => $1::float8))";
     const [[problems, seconds] = [] as Row] = await this.session.query(sql, [spare]);
-    const found = problems ?? "";
-    if (found && found !== this.#problems) this.settings.log("warn", `Part of the periodic work has failed: ${found}`);
-    this.#problems = found;
+    if (problems) this.settings.log("warn", `Part of the periodic work has failed: ${problems}`);
     return Number(seconds) * 1000;
   }
 

@@ -3,6 +3,7 @@ package tests;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
 import java.lang.reflect.InvocationTargetException;
@@ -117,6 +118,32 @@ class OutageTest extends DatabaseTest {
       down.set(false);
       waitUntil(() -> !db.queryForList(listener).isEmpty());
     }
+  }
+
+  @Test
+  void aProblemOfThePeriodicWorkIsLoggedForAsLongAsItLasts() throws Throwable {
+    var ticks = new CountDownLatch(3);
+    DataSource faulty = new DelegatingDataSource(direct(queue)) {
+      @Override
+      public Connection getConnection() throws SQLException {
+        Connection real = super.getConnection();
+        return (Connection) Proxy.newProxyInstance(getClass().getClassLoader(), new Class<?>[] {Connection.class},
+            (proxy, method, arguments) -> {
+              if (method.getName().equals("prepareStatement") && arguments[0].toString().contains("rdq.upkeep(")) {
+                arguments[0] = "select 'a trigger fails' as problems, 0.05::float8 as again_in, ?::float8";
+                ticks.countDown();
+              }
+              return call(real, method, arguments);
+            });
+      }
+    };
+    String log = Log.of(() -> {
+      try (Worker worker = Worker.builder(faulty, CODEC).handle(charge, (task, context) -> {}).build()) {
+        worker.start();
+        await(ticks);
+      }
+    });
+    assertTrue(log.lines().filter(line -> line.contains("a trigger fails")).count() > 1, log);
   }
 
   @Test

@@ -55,8 +55,6 @@ final class Calls {
   private final Set<String> served;
   private final Observer observer;
   private final String host = hostName();
-  /** Those of the last tick. They are logged when they change. */
-  private String problems;
 
   Calls(Session session, Settings settings, Set<String> served, Observer observer) {
     this.observer = observer;
@@ -195,11 +193,9 @@ final class Calls {
   /** Does a step of the periodic work, and returns the nanoseconds until the next. */
   long upkeep(Double spare) throws SQLException {
     return session.query(row -> {
-      String found = row.getString("problems");
-      if (found != null && !found.equals(problems)) {
-        LOG.warn("Part of the periodic work has failed: {}", found);
+      if (row.getString("problems") != null) {
+        LOG.warn("Part of the periodic work has failed: {}", row.getString("problems"));
       }
-      problems = found;
       return (long) (row.getDouble("again_in") * Clock.SECOND);
     }, """
         select problems, extract(epoch from again_in)::float8 as again_in
