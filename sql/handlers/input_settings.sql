@@ -87,7 +87,8 @@ $$;
 
 -- Tells whether any function of the application may have a literal whose value depends on the input settings. Such a
 -- literal has a digit, or a word like "today". It errs towards true: it does not pair up quotes, and any dollar quote
--- counts.
+-- counts. An immutable function counts too, unless it is in C: a plan keeps its result, and many such functions do
+-- depend on the time zone.
 create or replace function rdq._may_have_input_literal() returns boolean
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
@@ -102,11 +103,12 @@ begin
   return exists (
     select
     from (
-      select p.prosrc from pg_proc p
+      select p.prosrc, p.provolatile, p.prolang from pg_proc p
       where not rdq._is_built_in(p.oid) and p.pronamespace <> 'rdq'::regnamespace
       offset 0
     ) p
     where p.prosrc ~* literal
+      or p.provolatile = 'i' and (select l.lanname not in ('c', 'internal') from pg_language l where l.oid = p.prolang)
   );
 end
 $$;

@@ -175,6 +175,20 @@ def test_no_plan_carries_a_literal_into_another_time_zone(db, queue, guard, lite
     assert [value(db, REHEARSE, task) for task in tasks] == [hours[zone] for zone in zones]
 
 
+def test_no_plan_carries_an_immutable_result_into_another_time_zone(db, queue, guard):
+    db.execute("""
+        create function jobs.zone() returns text language sql immutable
+        return current_setting('timezone');
+        create function jobs.place() returns void language plpgsql
+        as $$ begin raise '%', jobs.zone(); end $$""")
+    zones = ["Asia/Tokyo", "America/Lima"] * 2
+    tasks = [submit(db, json.dumps({"timezone": zone}), "place") for zone in zones]
+
+    db.execute(WORK)
+
+    assert [messages(queue, task) for task in tasks] == [[zone] for zone in zones]
+
+
 @pytest.mark.parametrize(
     ("setting", "own", "other", "literal"),
     [
@@ -210,12 +224,15 @@ def test_no_plan_carries_a_literal_of_a_task_to_its_caller(db, jobs, setting, ow
 )
 def test_plans_stay_unless_a_literal_may_change_its_value(db, jobs, call, literal, zones):
     made = plans_made(db)
+    # In the application's schema, the immutable counter would itself discard the plans.
     db.execute(f"""
+        alter function jobs.planned set schema rdq;
         create function jobs.plain() returns void language plpgsql
-        as $$ begin perform jobs.planned(), {literal}; end $$""")
+        as $$ begin perform rdq.planned(), {literal}; end $$""")
     for zone in zones * 3:
         submit(db, json.dumps({"timezone": zone}), "plain")
 
     db.execute(call)
 
+    db.execute("drop function rdq.planned")
     assert len(made) == 1
