@@ -98,7 +98,9 @@ begin
   end if;
   -- Change nothing on a logical subscriber, even if its subscription is disabled for now. The rows must keep the
   -- publisher's primary keys, or a replicated revocation would not find them.
-  if not exists (select from rdq._subscriptions('rdq.access')) and rdq._try_mutex('rdq.access') then
+  if not (rdq._sees_subscriptions() and exists (select from rdq._subscriptions('rdq.access')))
+    and rdq._try_mutex('rdq.access')
+  then
     perform rdq._refresh_access(here, keeps_old);
     perform rdq._refresh_tokens(here, keeps_old);
   end if;

@@ -12,6 +12,14 @@
 -- Each call checks again, so workers start by themselves when the subscription ends. Submits and the actions of
 -- operators are never held.
 
+-- Tells whether the caller may call _subscriptions(). A server that hides them from rdq's owner holds no worker.
+create or replace function rdq._sees_subscriptions() returns boolean
+language sql immutable
+-- Declared immutable, so that the planner drops a subquery that it guards. Otherwise PostgreSQL would check the right to
+-- that subquery's tables even if it never ran.
+return has_table_privilege('pg_catalog.pg_subscription_rel'::regclass, 'select')
+  and has_any_column_privilege('pg_catalog.pg_subscription'::regclass, 'select');
+
 -- Returns the subscriptions of a table.
 create or replace function rdq._subscriptions(fed regclass) returns table (name text, is_enabled boolean)
 language sql stable
@@ -31,6 +39,9 @@ create or replace function rdq._subscription_of(fed regclass) returns name
 language plpgsql stable
 as $$
 begin
+  if not rdq._sees_subscriptions() then
+    return null;
+  end if;
   -- Workers ask often, and usually there is no subscription. This query finds that out faster than the join below.
   perform from pg_catalog.pg_subscription_rel r where r.srrelid = fed;
   if not found then

@@ -129,7 +129,8 @@ begin
     ) is not null) as has_expired_leases,
     bool_or((select streak.pause from rdq._streak(q.queue, claim.runner, moment) streak) is not null) as is_slowed,
     -- No index has this column, so the usual empty catalog costs no page, and a full one only its first row.
-    (select fed.srsubstate from pg_subscription_rel fed limit 1) is not null as has_subscriptions
+    rdq._sees_subscriptions()
+      and (select fed.srsubstate from pg_subscription_rel fed limit 1) is not null as has_subscriptions
   into
     queues_found, open_queues, queue_due_from, queue_lease, queue_settings,
     has_lanes_or_limit, has_expired_leases, is_slowed, has_subscriptions

@@ -2,6 +2,23 @@
 --
 -- It reads only the catalogue, and locks no table of rdq.
 
+-- Tells whether an index of a table is being built. If another role builds one, PostgreSQL hides its table (relid is
+-- null), and so every table counts. None does if the server hides the view.
+create or replace function rdq._is_being_indexed(table_id oid) returns boolean
+language plpgsql stable
+as $$
+begin
+  if not has_table_privilege('pg_stat_progress_create_index', 'select') then
+    return false;
+  end if;
+  return exists (
+    select
+    from pg_stat_progress_create_index b
+    where b.datname = current_database() and coalesce(b.relid = table_id, true)
+  );
+end
+$$;
+
 -- Finds missing tables, and missing or invalid indexes. An index is known by its name, because the text of its
 -- definition depends on the server. Any primary key will do, because tools that move tables name those anew.
 create or replace function rdq._doctor_indexes()
@@ -55,13 +72,8 @@ as $$
       p.index_name
     )
   from present p
-  -- Skip an index that is being built concurrently, and so is not valid yet. If another role builds one, PostgreSQL
-  -- hides its table (relid is null), and all invalid indexes are skipped.
-  where not p.indisvalid and not exists (
-    select
-    from pg_stat_progress_create_index b
-    where b.datname = current_database() and coalesce(b.relid = p.table_id, true)
-  )
+  -- An index that is being built concurrently is not valid yet.
+  where not p.indisvalid and not rdq._is_being_indexed(p.table_id)
 $$;
 
 -- For a role named rdq, "$user" in the default search_path means rdq's own schema. This reports such a role if that has

@@ -260,6 +260,24 @@ def test_a_server_that_hides_its_identifier_follows_a_rename(start):
     assert access(dsn) == {"shop": "app"}
 
 
+def test_a_server_that_hides_subscriptions_and_builds_is_upgraded_and_works(start, release_of):
+    server = start()
+    execute(
+        server.dsn(),
+        "create role deployer login; grant create on database postgres to deployer;"
+        " create role app; revoke select"
+        " on pg_subscription, pg_subscription_rel, pg_stat_progress_create_index from public",
+    )
+    release_of(LATEST).install(dsn := server.dsn(user="deployer"))
+    grant(dsn, ["app"])
+    migrate(dsn)
+    tick(dsn)
+    assert access(dsn) == {"app": "app"}
+    execute(dsn, "select rdq.create_queue('q'); select rdq.submit('q', 'h', 'x'::text)")
+    assert execute(dsn, "select handler from rdq.claim('{q}', 'tester')") == [("h",)]
+    assert execute(dsn, "select from rdq.doctor() where severity = 'error'") == []
+
+
 def test_a_dropped_admin_in_a_dump_of_the_last_release_is_not_inherited(start, release_of):
     old, new = start(), start()
     create_roles(old.dsn(), ["gone", "app"])
