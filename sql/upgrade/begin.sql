@@ -269,8 +269,8 @@ begin
           table = wanted ->> 'name';
       elsif clock_timestamp() >= ends_at then
         -- The round was too short, so double the next. But calls wait behind us meanwhile, and reports give up after
-        -- five seconds.
-        longest_round := least(2 * longest_round, '2 seconds');
+        -- five seconds. Only for a single step can a high lock_timeout allow more, to outlast overlapping transactions.
+        longest_round := least(2 * longest_round, greatest('2 seconds', case when not loads_functions then timeout / 5 end));
       end if;
       locks := wanted || array_remove(locks, wanted);
     end;
