@@ -15,8 +15,8 @@
 -- Tells whether the caller may call _subscriptions(). A server that hides them from rdq's owner holds no worker.
 create or replace function rdq._sees_subscriptions() returns boolean
 language sql immutable
--- Declared immutable, so that the planner drops a subquery that it guards. Otherwise PostgreSQL would check the right to
--- that subquery's tables even if it never ran.
+-- Declared immutable, so that the planner drops a subquery that it guards. Otherwise PostgreSQL would check the right
+-- to that subquery's tables even if it never ran.
 return has_table_privilege('pg_catalog.pg_subscription_rel'::regclass, 'select')
   and has_any_column_privilege('pg_catalog.pg_subscription'::regclass, 'select');
 
