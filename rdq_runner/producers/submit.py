@@ -62,7 +62,8 @@ class TaskOptions(TypedDict, total=False):
     - `delay`: instead of `run_at`, the time until then by this machine's clock, in seconds or as a
       timedelta.
     - `give_up_at`: the deadline, after which the task becomes a dead letter. It needs a time zone.
-    - `max_attempts`: overrides that of the queue and of the handler.
+    - `max_attempts`: overrides that of the queue and of the handler. It also raises a default
+      ``ambiguous_attempts``, so a call that timed out may be repeated as often.
     - `dedupe_key`: if a task with this key already waits or is running, no new task is created, and
       the id of the existing one is returned. The queue's ``dedupe_while`` can leave out running
       tasks.

@@ -21,7 +21,7 @@ class HandlerPolicy(TypedDict, total=False):
     A duration is a number of seconds, a timedelta, or a text such as ``"5m"``. None is the same as
     leaving an option out.
 
-    - `max_attempts`: how many attempts a task has.
+    - `max_attempts`: how many attempts a task has. It also raises a default `ambiguous_attempts`.
     - `ambiguous_attempts`: how many of them may leave open whether the work was done. With 1, such
       a call is never repeated.
     - `vanish_limit`: how many in a row may end without a report, as in a crash.
