@@ -30,7 +30,7 @@ from rdq_runner.tasks import hooks
 from rdq_runner.tasks.attempts import outcome_of
 from rdq_runner.tasks.calls import call, call_async
 from rdq_runner.tasks.leases import Lease
-from rdq_runner.tasks.outcomes import Committed, Failure, Outcome, Permanent, Release
+from rdq_runner.tasks.outcomes import Committed, Failure, Outcome, Permanent, Release, classify
 from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.shortages import handed_back
 from rdq_runner.text import storable
@@ -321,8 +321,7 @@ def _failed(
 ) -> Outcome:
     """Return the outcome of an attempt that raised an exception.
 
-    :param session_end: the error with which the server has ended the session, if it has. Not each
-        is an `OperationalError`: those of timeouts are an `InternalError`.
+    :param session_end: the error with which the server has ended the session, if it has.
     :param ended: how the transaction had ended before, which a hook can no longer change.
     """
     if ended is not None:
@@ -330,12 +329,17 @@ def _failed(
         log(logging.ERROR, "hook failed after the transaction", **lease.labels, error_type=kind)
         return ended
     outcome = outcome_of(error, handler, lease.task)
+    if not isinstance(outcome, Failure):
+        return outcome
+    # The server's error only names the failure. The class is that of the error it has replaced.
+    if error is session_end and error.__context__ and _only_finds_it_lost(error.__context__):
+        error = error.__context__
+        outcome = replace(outcome, error_class=classify(error, handler.errors))
     # A lost connection is TRANSIENT, because its transaction was rolled back. There is one
     # exception: the commit succeeded and only its answer was lost. Then the task is completed, and
     # this report is stale.
-    original = _unwrapped(error)
-    is_lost = original is session_end or issubclass(type(original), psycopg.OperationalError)
-    if isinstance(outcome, Failure) and outcome.error_class is None and is_lost:
+    is_lost = issubclass(type(_unwrapped(error)), psycopg.OperationalError)
+    if outcome.error_class is None and is_lost:
         return replace(outcome, error_class="TRANSIENT")
     return outcome
 

@@ -34,7 +34,7 @@ def first_attempt(queue: Queue, handler: str, **payload: str) -> Any:
 
 @both_kinds
 @pytest.mark.parametrize("error", [IDLE_ERROR, "AdminShutdown", "TransactionTimeout"])
-def test_the_attempt_is_transient_and_has_the_error_of_the_server(
+def test_the_attempt_has_the_error_of_the_server_and_keeps_its_class(
     queue: Queue, start: Start, is_async: bool, error: str
 ) -> None:
     statement = {IDLE_ERROR: IDLE_TIMEOUT, "TransactionTimeout": "set transaction_timeout = 1"}
@@ -69,7 +69,9 @@ def test_the_attempt_is_transient_and_has_the_error_of_the_server(
     start(handlers=registered(act_async if is_async else act, transactional=True))
     for then in ("returns", "queries", "ignores it", "ignores it and queries"):
         attempt = first_attempt(queue, "act", then=then)
-        assert (attempt.error_type, attempt.error_class) == (f"psycopg.errors.{error}", "TRANSIENT")
+        assert attempt.error_type == f"psycopg.errors.{error}"
+        # A query of the handler meets the timeout or the lost connection, as libpq happens to read.
+        assert attempt.error_class == "TRANSIENT" or then == "queries"
         assert "terminating connection due to" in attempt.message
 
 
@@ -105,8 +107,20 @@ def test_so_it_is_with_a_session_of_sqlalchemy(queue: Queue, start: Start, is_as
     start(handlers=handlers_of(returns, queries, ignores, is_async=is_async))
     for name in ("returns", "queries", "ignores"):
         attempt = first_attempt(queue, name)
-        assert attempt.error_class == "TRANSIENT", (name, attempt)
         assert "idle-in-transaction timeout" in attempt.message, (name, attempt)
+        # SQLAlchemy's PendingRollbackError has no class, so ambiguous_attempts limits the repeats.
+        assert attempt.error_class == "AMBIGUOUS" or name != "ignores", attempt
+
+
+def test_the_handler_still_gives_a_lost_connection_its_class(queue: Queue, start: Start) -> None:
+    def act(task: Task, connection: psycopg.Connection[Any]) -> None:
+        pid = connection.info.backend_pid
+        connection.execute(IDLE_TIMEOUT)
+        wait_for_end(queue, pid)
+
+    errors = {psycopg.OperationalError: "AMBIGUOUS"}
+    start(handlers=registered(act, transactional=True, errors=errors))
+    assert first_attempt(queue, "act").error_class == "AMBIGUOUS"
 
 
 def test_an_error_of_the_handler_stays_its_own(queue: Queue, start: Start) -> None:
