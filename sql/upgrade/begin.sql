@@ -144,9 +144,6 @@ declare
   deadline timestamptz := clock_timestamp() + timeout;
   poll_interval constant interval := '2 milliseconds';
   longest_round interval := '50 milliseconds';
-  -- A high lock_timeout lets a single step outlast transactions that always overlap. migrate has first let each open
-  -- transaction end, so a forgotten one cannot make calls wait this long.
-  round_limit constant interval := greatest('2 seconds', case when not loads_functions then timeout / 5 end);
   began_at timestamptz;
   ends_at timestamptz;
   against_vacuum text;
@@ -273,7 +270,7 @@ begin
       elsif clock_timestamp() >= ends_at then
         -- The round was too short, so double the next. But calls wait behind us meanwhile, and reports give up after
         -- five seconds.
-        longest_round := least(2 * longest_round, round_limit);
+        longest_round := least(2 * longest_round, '2 seconds');
       end if;
       locks := wanted || array_remove(locks, wanted);
     end;

@@ -204,28 +204,6 @@ def test_a_step_outwaits_a_long_transaction_and_holds_up_nobody(installed, next_
         assert migration.result().steps == ("9999.column",)
 
 
-def test_with_a_high_lock_timeout_a_step_outlasts_transactions_that_always_overlap(
-    installed, next_release
-):
-    next_release("migrations/9999.column.sql", "alter table rdq.access add if not exists x int;")
-
-    def produce(delay):
-        time.sleep(delay)
-        with psycopg.connect(installed) as producer:
-            while not migration.done():
-                producer.execute("select from rdq.access; select pg_sleep(3)")
-                producer.commit()
-
-    def upgrade():
-        time.sleep(1)
-        return migrate(installed, lock_timeout_seconds=30)
-
-    with ThreadPoolExecutor(7) as pool:
-        migration = pool.submit(upgrade)
-        list(pool.map(produce, [0, 0.5, 1, 1.5, 2, 2.5]))
-    assert migration.result().steps == ("9999.column",)
-
-
 def test_an_index_is_built_while_work_goes_on_and_again_after_an_interruption(
     installed, next_release
 ):
