@@ -131,12 +131,7 @@ begin
         coalesce(was.rolname, was.role::text), was.capability, was.queues));
       continue;
     end if;
-    -- A role that was made anew has lost the use of the schema too. One that may call only the application's security
-    -- definer functions can keep that.
     if was.is_moved and rdq._is_restored_without(was.oid, was.capability, was.xmin)
-        and not exists (
-          select from pg_namespace n, aclexplode(n.nspacl) e where n.nspname = 'rdq' and e.grantee = was.oid
-        )
       or was.is_moved is null and rdq._is_inherited(was.oid, was.capability, was.queues, was.xmin)
     then
       raise warning 'the access of role % as % no longer applies: it has no privilege of that, so a restore may have '

@@ -245,15 +245,6 @@ def test_a_role_that_was_made_anew_just_before_the_dump_gets_nothing(old, start)
     assert unbound(new.dsn()) == {"role anew": "warning"}
 
 
-def test_a_role_that_may_only_call_a_wrapper_keeps_its_access_in_a_restore(old, start):
-    execute(old.dsn(), "revoke all on all routines in schema rdq from stays")
-    new = start()
-    create_roles(new.dsn(), GRANTED)
-    moves.restore(old, old.dsn(), new.dsn())
-    tick(new.dsn())
-    assert access(new.dsn()) == valid(new.dsn(), old.tokens) == {name: name for name in GRANTED}
-
-
 def test_a_server_that_hides_its_identifier_follows_a_rename(start):
     server = start()
     execute(
