@@ -103,12 +103,11 @@ begin
   return exists (
     select
     from (
-      select p.prosrc, p.provolatile, p.prolang from pg_proc p
+      select p.prosrc, p.provolatile, p.probin from pg_proc p
       where not rdq._is_built_in(p.oid) and p.pronamespace <> 'rdq'::regnamespace
       offset 0
     ) p
-    where p.prosrc ~* literal
-      or p.provolatile = 'i' and (select l.lanname not in ('c', 'internal') from pg_language l where l.oid = p.prolang)
+    where p.prosrc ~* literal or p.provolatile = 'i' and p.probin is null  -- only functions in C have a probin
   );
 end
 $$;
