@@ -120,6 +120,7 @@ def _links(
             return links, error
         if is_settled(error):
             break
+        error = vars(error).get(STANDS_FOR, error)
         is_unsent = may_be_unsent and connect_errors.links(error)
         link: Link = {"busy": True} if is_unsent else _link(error, statuses)
         if link and link not in links:
@@ -157,7 +158,7 @@ def _cause(error: BaseException) -> object:
         return error.__context__ if type(error.__context__).__module__ == "smtplib" else None
     for name in names(error) & _WRAPPERS.keys():
         return error.__cause__ or _WRAPPERS[name](error)
-    return vars(error).get(STANDS_FOR, error.__cause__)
+    return error.__cause__
 
 
 def _is_turned_away(call: Any) -> bool:
