@@ -30,7 +30,7 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.38', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.39', 'dev', '-1.') || '.0', '.')::integer[]
   then
     set local rdq.upgrade_tables = '{}';
     set local rdq.upgrade_functions = on;
@@ -1848,7 +1848,20 @@ alter table rdq.saved_value
   add column if not exists changed_at timestamptz;
 
 -- A redrive can clear the checkpoint of each letter that it sends.
+-- Corrects 14a2dd8885da13bb424b5cf02e5bbc165ae059e6d7e9556eb36f1d45129f5a77.
 alter table rdq.run add column if not exists clear_checkpoint boolean;
+
+-- A call that waits for this step has built its row without the column. Let the released _store_run() read it as
+-- today's does, in sql/actions/run.sql.
+do $$
+begin
+  if to_regprocedure('rdq._store_run(rdq.run)') is not null then
+    execute replace(
+      pg_get_functiondef('rdq._store_run(rdq.run)'::regprocedure), 'select run.*', 'select * from unnest(array[run])'
+    );
+  end if;
+end
+$$;
 
 -- Access keeps the OID and the name of its role, because a dump of a regrole fails or names another role (base/roles.sql).
 -- A column called role_name would hide a parameter of the released _granted().
@@ -2968,7 +2981,7 @@ $$;
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.38';
+return '0.2.39';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
@@ -2999,6 +3012,14 @@ released with, and with every higher one. Schemas before rdq 0.3.0 lack this fun
 -- Each call checks again, so workers start by themselves when the subscription ends. Submits and the actions of
 -- operators are never held.
 
+-- Tells whether the caller may call _subscriptions(). A server that hides them from rdq's owner holds no worker.
+create or replace function rdq._sees_subscriptions() returns boolean
+language sql immutable
+-- Declared immutable, so that the planner drops a subquery that it guards. Otherwise PostgreSQL would check the right
+-- to that subquery's tables even if it never ran.
+return has_table_privilege('pg_catalog.pg_subscription_rel'::regclass, 'select')
+  and has_any_column_privilege('pg_catalog.pg_subscription'::regclass, 'select');
+
 -- Returns the subscriptions of a table.
 create or replace function rdq._subscriptions(fed regclass) returns table (name text, is_enabled boolean)
 language sql stable
@@ -3018,6 +3039,9 @@ create or replace function rdq._subscription_of(fed regclass) returns name
 language plpgsql stable
 as $$
 begin
+  if not rdq._sees_subscriptions() then
+    return null;
+  end if;
   -- Workers ask often, and usually there is no subscription. This query finds that out faster than the join below.
   perform from pg_catalog.pg_subscription_rel r where r.srrelid = fed;
   if not found then
@@ -3169,7 +3193,9 @@ begin
   end if;
   -- Change nothing on a logical subscriber, even if its subscription is disabled for now. The rows must keep the
   -- publisher's primary keys, or a replicated revocation would not find them.
-  if not exists (select from rdq._subscriptions('rdq.access')) and rdq._try_mutex('rdq.access') then
+  if not (rdq._sees_subscriptions() and exists (select from rdq._subscriptions('rdq.access')))
+    and rdq._try_mutex('rdq.access')
+  then
     perform rdq._refresh_access(here, keeps_old);
     perform rdq._refresh_tokens(here, keeps_old);
   end if;
@@ -13553,7 +13579,8 @@ begin
     ) is not null) as has_expired_leases,
     bool_or((select streak.pause from rdq._streak(q.queue, claim.runner, moment) streak) is not null) as is_slowed,
     -- No index has this column, so the usual empty catalog costs no page, and a full one only its first row.
-    (select fed.srsubstate from pg_subscription_rel fed limit 1) is not null as has_subscriptions
+    rdq._sees_subscriptions()
+      and (select fed.srsubstate from pg_subscription_rel fed limit 1) is not null as has_subscriptions
   into
     queues_found, open_queues, queue_due_from, queue_lease, queue_settings,
     has_lanes_or_limit, has_expired_leases, is_slowed, has_subscriptions
@@ -32301,9 +32328,15 @@ begin
     overrules_until => rdq._overrules_until(run)
   ) r;
   perform rdq._apply_edits(run, moved) where run.edit is not null and moved is not null;
-  perform rdq._clear_checkpoints(run, moved) where run.clear_checkpoint;
+  perform rdq._clear_checkpoints(run, moved) where rdq._clears_checkpoints(run);
 end
 $$;
+
+-- Returns run.clear_checkpoint, which is true or null. A call of 0.7.0 that has waited for the upgrade passes a row
+-- that it has built without this column. PL/pgSQL would fail to read it there, but in an array the row gains a null.
+create or replace function rdq._clears_checkpoints(run rdq.run) returns boolean
+language sql immutable
+return ((array[run])[1]).clear_checkpoint;
 
 -- Returns a copy of a run without its edit, its target and its cut-off time (began_at). It is used for parked letters,
 -- and for letters that the run sends a second time: both go as they are, whenever they died.
@@ -33834,7 +33867,9 @@ begin
   end if;
   -- Only dead letters can be edited or moved, so a run that changes its tasks leaves out the retrying ones: retried
   -- without the change, they would only fail again.
-  if num_nonnulls(run.edit, run.to_queue, run.to_handler, run.to_handler_version, run.clear_checkpoint) > 0 then
+  if num_nonnulls(run.edit, run.to_queue, run.to_handler, run.to_handler_version) > 0
+    or rdq._clears_checkpoints(run)
+  then
     run.states := array_remove(run.states, 'retrying');
   end if;
   if run.states = '{}' then
@@ -35484,7 +35519,7 @@ language plpgsql stable
 -- Runs with the planner settings of _edit_warnings().
 as $$
 begin
-  if run.clear_checkpoint then
+  if rdq._clears_checkpoints(run) then
     return '{}';
   elsif not rdq._outdates_checkpoints(run) then
     return array(
@@ -36011,7 +36046,7 @@ begin
       )),
       after => case run.verb when 'redrive' then jsonb_strip_nulls(jsonb_build_object(
         'to_queue', run.to_queue, 'to_handler', run.to_handler, 'to_handler_version', run.to_handler_version,
-        'out_of_order', nullif(run.out_of_order, false), 'clear_checkpoint', run.clear_checkpoint
+        'out_of_order', nullif(run.out_of_order, false), 'clear_checkpoint', rdq._clears_checkpoints(run)
       )) end
     );
   end loop;
@@ -37430,12 +37465,14 @@ language plpgsql
 set lock_timeout = '5s'
 as $$
 begin
+  -- Unlike run.*, unnest() also reads a row that lacks a column: see _clears_checkpoints().
   if run.request_hash is null then
-    insert into rdq.run select run.*;
+    insert into rdq.run select * from unnest(array[run]);
     return true;
   end if;
   begin
-    insert into rdq.run select run.* on conflict (request_hash) where request_hash is not null do nothing;
+    insert into rdq.run select * from unnest(array[run])
+    on conflict (request_hash) where request_hash is not null do nothing;
     return found;
   exception when lock_not_available then
     perform rdq._refuse_busy(format('the %s with this request_id', run.verb));
@@ -42310,7 +42347,8 @@ $$;
 
 -- Tells whether any function of the application may have a literal whose value depends on the input settings. Such a
 -- literal has a digit, or a word like "today". It errs towards true: it does not pair up quotes, and any dollar quote
--- counts.
+-- counts. An immutable function counts too, unless it is in C: a plan keeps its result, and many such functions do
+-- depend on the time zone.
 create or replace function rdq._may_have_input_literal() returns boolean
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
@@ -42325,11 +42363,11 @@ begin
   return exists (
     select
     from (
-      select p.prosrc from pg_proc p
+      select p.prosrc, p.provolatile, p.probin from pg_proc p
       where not rdq._is_built_in(p.oid) and p.pronamespace <> 'rdq'::regnamespace
       offset 0
     ) p
-    where p.prosrc ~* literal
+    where p.prosrc ~* literal or p.provolatile = 'i' and p.probin is null  -- only functions in C have a probin
   );
 end
 $$;
@@ -50422,6 +50460,23 @@ $$;
 --
 -- It reads only the catalogue, and locks no table of rdq.
 
+-- Tells whether an index of a table is being built. If another role builds one, PostgreSQL hides its table (relid is
+-- null), and so every table counts. None does if the server hides the view.
+create or replace function rdq._is_being_indexed(table_id oid) returns boolean
+language plpgsql stable
+as $$
+begin
+  if not has_table_privilege('pg_stat_progress_create_index', 'select') then
+    return false;
+  end if;
+  return exists (
+    select
+    from pg_stat_progress_create_index b
+    where b.datname = current_database() and coalesce(b.relid = table_id, true)
+  );
+end
+$$;
+
 -- Finds missing tables, and missing or invalid indexes. An index is known by its name, because the text of its
 -- definition depends on the server. Any primary key will do, because tools that move tables name those anew.
 create or replace function rdq._doctor_indexes()
@@ -50475,13 +50530,8 @@ as $$
       p.index_name
     )
   from present p
-  -- Skip an index that is being built concurrently, and so is not valid yet. If another role builds one, PostgreSQL
-  -- hides its table (relid is null), and all invalid indexes are skipped.
-  where not p.indisvalid and not exists (
-    select
-    from pg_stat_progress_create_index b
-    where b.datname = current_database() and coalesce(b.relid = p.table_id, true)
-  )
+  -- An index that is being built concurrently is not valid yet.
+  where not p.indisvalid and not rdq._is_being_indexed(p.table_id)
 $$;
 
 -- For a role named rdq, "$user" in the default search_path means rdq's own schema. This reports such a role if that has
