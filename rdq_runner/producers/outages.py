@@ -178,6 +178,9 @@ class FailedCall:
                     await asyncio.sleep(_pause() * max(1, len(_storing) / _CROWD))
                 with self._trying(source, key):
                     return await commit()
+                # On Python 3.11, a driver can swallow the cancel with which the event loop ends.
+                if self._is_unhurried and (task := asyncio.current_task()) and task.cancelling():
+                    raise asyncio.CancelledError
 
         key = self._turn_to(source)
         if asyncio.current_task() in _storing:

@@ -98,6 +98,33 @@ def test_on_every_kind_of_source_it_is_stored_after_its_pool_and_loop_have_ended
     assert "may not be stored" not in caplog.text
 
 
+def test_its_loop_can_end_although_the_driver_swallows_the_cancel(database, server, db):
+    is_trying = threading.Event()
+
+    async def connect():
+        if not is_trying.is_set():
+            is_trying.set()
+            with suppress(asyncio.CancelledError):  # as wait_for can on Python 3.11
+                await asyncio.Event().wait()
+        return await psycopg.AsyncConnection.connect(database)
+
+    async def story():
+        call = asyncio.create_task(hanging(connect)())
+        await asyncio.sleep(0)
+        call.cancel()
+        assert await asyncio.to_thread(is_trying.wait, LONGEST_SECONDS)
+        others = asyncio.all_tasks() - {asyncio.current_task()}
+        for task in others:
+            task.cancel()
+        _, left = await asyncio.wait(others, timeout=LONGEST_SECONDS)
+        assert not left
+
+    with read_only(server, db):
+        asyncio.run(story())
+    wait_until(lambda: not standbys())
+    assert kept(db) == 1
+
+
 @pytest.mark.parametrize("is_returned", [False, True])
 @pytest.mark.parametrize(
     ("kind", "method"),
