@@ -40,7 +40,6 @@ CALLS = {
     "listed": start("redrive", selection=f"task_ids => array(select task_id from {DEAD})"),
     "purge": start("purge", '{"reason": "r"}'),
     "preview": """select matched from rdq.preview_run('redrive', '{"handler": "NAME"}')""",
-    "superseded": "select matched from rdq.redrive_where('NAME')",
     "head": f"select status from {DEAD} d, rdq.redrive(d.task_id) where d.dead_reason <> 'BEHIND'",
 }
 
