@@ -13,8 +13,7 @@ changes to psycopg's object.
 import asyncio
 import logging
 import threading
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
@@ -30,7 +29,7 @@ from rdq_runner.tasks import hooks
 from rdq_runner.tasks.attempts import outcome_of
 from rdq_runner.tasks.calls import call, call_async
 from rdq_runner.tasks.leases import Lease
-from rdq_runner.tasks.outcomes import Committed, Failure, Outcome, Permanent, Release, classify
+from rdq_runner.tasks.outcomes import Committed, Failure, Outcome, Permanent, Release, describe
 from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.shortages import handed_back
 from rdq_runner.text import storable
@@ -193,8 +192,7 @@ def _transact(connection: Connection, handler: Registration, lease: Lease) -> Ou
     ended: Outcome | None = None
     try:
         with hooks.enter(handler.hooks, lease.task):
-            with _naming_the_end(connection):
-                ended = _commit(connection, handler, lease)
+            ended = _commit(connection, handler, lease)
             lease.is_committed = isinstance(ended, Committed)
     except BaseException as error:
         lease.is_committing = lease.is_committed
@@ -208,8 +206,7 @@ async def _transact_async(
     ended: Outcome | None = None
     try:
         async with await hooks.enter_async(handler.hooks, lease.task):
-            with _naming_the_end(connection):
-                ended = await _commit_async(connection, handler, lease)
+            ended = await _commit_async(connection, handler, lease)
             lease.is_committed = isinstance(ended, Committed)
     except BaseException as error:
         lease.is_committing = lease.is_committed
@@ -258,17 +255,6 @@ async def _commit_async(
             outcome = _LOCKED
         raise psycopg.Rollback(transaction)
     return outcome
-
-
-@contextmanager
-def _naming_the_end(connection: Connection | AsyncConnection) -> Iterator[None]:
-    """Raise the error with which the server has ended the session, instead of its consequence."""
-    try:
-        yield
-    except Exception as error:
-        if (reason := connection.session_end.error) and _only_finds_it_lost(error):
-            raise reason  # noqa: B904 (the error is its consequence, and not its cause)
-        raise
 
 
 def _only_finds_it_lost(error: BaseException) -> bool:
@@ -331,10 +317,10 @@ def _failed(
     outcome = outcome_of(error, handler, lease.task)
     if not isinstance(outcome, Failure):
         return outcome
-    # The server's error only names the failure. The class is that of the error it has replaced.
-    if error is session_end and error.__context__ and _only_finds_it_lost(error.__context__):
-        error = error.__context__
-        outcome = replace(outcome, error_class=classify(error, handler.errors))
+    # The server's error only names the failure. Hooks and `errors` meet the one that was raised.
+    if session_end and _only_finds_it_lost(error):
+        reason = describe(session_end)
+        outcome = replace(outcome, type=reason.type, message=reason.message)
     # A lost connection is TRANSIENT, because its transaction was rolled back. There is one
     # exception: the commit succeeded and only its answer was lost. Then the task is completed, and
     # this report is stale.

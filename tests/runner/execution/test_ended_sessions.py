@@ -1,7 +1,8 @@
 """The history says why the server has ended the session of a transactional handler."""
 
 import asyncio
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import psycopg
@@ -10,7 +11,7 @@ from sqlalchemy import text
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.orm import Session
 
-from rdq_runner import Task
+from rdq_runner import Ambiguous, Task
 from tests.runner.execution.test_orm_sessions import both_kinds, handlers_of
 from tests.runner.ordeals import registered
 from tests.support.queues import Queue
@@ -121,6 +122,33 @@ def test_the_handler_still_gives_a_lost_connection_its_class(queue: Queue, start
     errors = {psycopg.OperationalError: "AMBIGUOUS"}
     start(handlers=registered(act, transactional=True, errors=errors))
     assert first_attempt(queue, "act").error_class == "AMBIGUOUS"
+
+
+@both_kinds
+def test_a_hook_still_meets_a_lost_connection(queue: Queue, start: Start, is_async: bool) -> None:
+    def act(task: Task, connection: psycopg.Connection[Any]) -> None:
+        pid = connection.info.backend_pid
+        connection.execute(IDLE_TIMEOUT)
+        wait_for_end(queue, pid)
+
+    async def act_async(task: Task, connection: psycopg.AsyncConnection[Any]) -> None:
+        pid = connection.info.backend_pid
+        await connection.execute(IDLE_TIMEOUT)
+        wait_for_end(queue, pid)
+
+    handlers = registered(act_async if is_async else act, transactional=True)
+
+    @handlers.around
+    @contextmanager
+    def doubt(task: Task) -> Iterator[None]:
+        try:
+            yield
+        except psycopg.OperationalError as error:
+            raise Ambiguous("the bank may have paid") from error
+
+    start(handlers=handlers)
+    attempt = first_attempt(queue, "act")
+    assert (attempt.message, attempt.error_class) == ("the bank may have paid", "AMBIGUOUS")
 
 
 def test_an_error_of_the_handler_stays_its_own(queue: Queue, start: Start) -> None:
