@@ -116,11 +116,11 @@ def _links(
     """
     links: list[Json] = []
     for _ in range(_MOST_LINKS):
+        error = vars(error).get(STANDS_FOR, error)
         if isinstance(error, BaseExceptionGroup):
             return links, error
         if is_settled(error):
             break
-        error = vars(error).get(STANDS_FOR, error)
         is_unsent = may_be_unsent and connect_errors.links(error)
         link: Link = {"busy": True} if is_unsent else _link(error, statuses)
         if link and link not in links:

@@ -22,12 +22,16 @@ class RateLimited(ApiError):
 def call_an_sdk():
     raise RateLimited(status=429)
 
+def call_at_once():
+    raise ExceptionGroup("calls", [RateLimited(status=429)])
+
+app.task(name="group", base=rdq_brokers.celery.Task, autoretry_for=[Exception])(call_at_once)
 app.task(name="sdk", base=rdq_brokers.celery.Task, autoretry_for=[Exception])(call_an_sdk)
 app.task(name="plain", base=rdq_brokers.celery.Task)(call)
 app.task(name="retrying", base=rdq_brokers.celery.Task, autoretry_for=[Exception])(call)
 handlers = rdq_brokers.celery.handlers(app)
 with Sandbox(sys.argv[1]) as rdq:
-    for name in ("plain", "retrying", "sdk"):
+    for name in ("plain", "retrying", "sdk", "group"):
         rdq.submit("q", name, dict(task=name, id="7", args=[], kwargs={}))
         rdq.run_one(handlers)
 """
@@ -41,5 +45,6 @@ def test_an_error_that_cannot_be_pickled_keeps_its_status_and_its_stand_in(datab
     assert set(attempts) == {
         ("OSError", True),
         ("__main__.ApiError", True),
+        ("celery.utils.serialization.UnpickleableExceptionWrapper", True),
         ("urllib.error.HTTPError", True),
     }
