@@ -1,5 +1,6 @@
 """Servers on loopback that fail every call, each in one way. Each function yields a port."""
 
+import io
 import os
 import signal
 import socket
@@ -57,6 +58,10 @@ def http(status: int, retry_after: int | None = None, aws_code: str = "") -> Ite
         body = b'{"__type": "com.amazonaws.sqs#%s", "message": "no"}' % aws_code.encode()
 
     class Handler(BaseHTTPRequestHandler):
+        # One write for the whole answer. AWS's client for Go can close its own connection once it
+        # has the headers, and would lose a body that comes later.
+        wbufsize = io.DEFAULT_BUFFER_SIZE
+
         def do_POST(self) -> None:
             self.rfile.read(int(self.headers["Content-Length"] or 0))
             self.send_response_only(status)
