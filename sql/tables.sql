@@ -1293,6 +1293,8 @@ create table rdq.access (
   role_oid oid,
   rolname text collate "C",
   stamp text collate "C",
+  -- Whether the role could execute the capability's functions at the last tick. Null in a row of a revision up to 39.
+  has_functions boolean,
   primary key (role, capability),
   check (capability in ('producer', 'worker', 'viewer', 'inspector', 'operator', 'admin', 'server'))
 );

@@ -121,6 +121,7 @@ class _Migration:
     reload: bool
     steps: list[Step] = field(default_factory=schema_files.steps)
     applied: list[str] = field(default_factory=list)
+    has_unlocked_access: bool = False
 
     def advance(self) -> MigrationReport | None:
         """Commit the next transaction, and return the report if it was the last one."""
@@ -212,8 +213,11 @@ class _Migration:
                 " up its tasks instead, run rdq-runner uninstall, and then migrate"
             )
         if pending and not pending[0].is_base and version and not version.startswith("0.1."):
-            self._apply_alone(pending[0])
-            records.record(pending[:1])
+            if "access" in pending[0].tables and not self.has_unlocked_access:
+                self._unlock_access()
+            else:
+                self._apply_alone(pending[0])
+                records.record(pending[:1])
             return None
         if pending or self.reload or not records.has_functions():
             with self._changing([table for step in pending for table in step.tables], True):
@@ -271,6 +275,12 @@ class _Migration:
         self._run(f"sql/{schema_files.BEGIN}", schema_files.text(schema_files.BEGIN))
         yield
         self._set("role", role)
+
+    def _unlock_access(self) -> None:
+        name = schema_files.UNLOCK_ACCESS
+        with self._changing([], False):
+            self._run(f"sql/{name}", schema_files.text(name))
+        self.has_unlocked_access = True
 
     def _apply_alone(self, step: Step) -> None:
         if not step.indexes:

@@ -14,6 +14,9 @@ MIGRATIONS = FOLDER / "migrations"
 BEGIN: Final = "upgrade/begin.sql"
 """Comes first in every transaction that changes the schema. It states the rules for steps."""
 
+UNLOCK_ACCESS: Final = "upgrade/unlock_access.sql"
+"""Is committed before a step that alters rdq.access."""
+
 
 def _has_relation(name: str) -> str:
     return f"to_regclass('rdq.{name}') is not null"
@@ -34,7 +37,8 @@ _RELEASES: Final = {
     "0061": _has_relation("lease_by_lane_expiry"),
     "0062": _has_relation("saved_value"),
     # If rdq.saved_value is lost, the step above makes it again, and it needs its later columns.
-    "0067": f"{_has_column('saved_value', 'changed_at')} and {_has_column('token', 'stamp')}",
+    "0068": _has_column("saved_value", "changed_at")
+    + f" and {_has_column('access', 'has_functions')}",
 }
 """The last step of each release since 0.2.0, and a test for the last thing that it creates."""
 

@@ -30,7 +30,7 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.39', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.40', 'dev', '-1.') || '.0', '.')::integer[]
   then
     set local rdq.upgrade_tables = '{}';
     set local rdq.upgrade_functions = on;
@@ -164,7 +164,8 @@ declare
   end::name[] || case
     when loads_functions and (
       select count(*) < 2 from pg_attribute
-      where (attrelid, attname) in ((to_regclass('rdq.saved_value'), 'changed_at'), (to_regclass('rdq.token'), 'stamp'))
+      where (attrelid, attname)
+        in ((to_regclass('rdq.saved_value'), 'changed_at'), (to_regclass('rdq.access'), 'has_functions'))
     ) then '{access,run,saved_value,tally,token}'
   end::name[];
   -- These tables only gain indexes, so a SHARE lock is enough, and readers need not wait while they hold other locks.
@@ -1834,7 +1835,7 @@ create table if not exists rdq.saved_value (
   primary key (task_id, kind)
 ) with (fillfactor = 70);
 $rdq_files$; end if;
-    if not (exists (select from pg_attribute where attrelid = to_regclass('rdq.saved_value') and attname = 'changed_at') and exists (select from pg_attribute where attrelid = to_regclass('rdq.token') and attname = 'stamp')) then execute $rdq_files$-- The counts for busy failures and for progress: see sql/engine/spending.sql. A row that lacks them is not used.
+    if not (exists (select from pg_attribute where attrelid = to_regclass('rdq.saved_value') and attname = 'changed_at') and exists (select from pg_attribute where attrelid = to_regclass('rdq.access') and attname = 'has_functions')) then execute $rdq_files$-- The counts for busy failures and for progress: see sql/engine/spending.sql. A row that lacks them is not used.
 alter table rdq.tally
   add column if not exists doubtful integer,
   add column if not exists expired integer,
@@ -1876,6 +1877,10 @@ alter table rdq.access
 alter table rdq.token
   add column if not exists role_oid oid,
   add column if not exists stamp text collate "C";
+
+-- Access notes whether its role may execute the capability's functions, for a restore to compare (base/roles.sql).
+
+alter table rdq.access add column if not exists has_functions boolean;
 $rdq_files$; end if;
     execute $rdq_files$-- Reshape: drops those functions of early schemas that return other columns today, because CREATE OR REPLACE cannot
 -- change a result. An old function is known by lacking newest_column. The results of all later functions are on record
@@ -2981,7 +2986,7 @@ $$;
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.39';
+return '0.2.40';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
@@ -3156,6 +3161,31 @@ language sql stable
 return stamp is null
   or role_oid is not null and (pg_get_userbyid(role_oid) <> role_name collate "C" or stamp <> unmoved);
 
+-- Tells whether a role was granted one of the functions that only this capability brings. A role lacks them all if it
+-- was dropped and made anew, or on purpose, if it calls only the application's security definer functions.
+create or replace function rdq._has_functions(role oid, capability text) returns boolean
+language plpgsql stable
+as $$
+begin
+  -- Each tick asks this. It walks pg_proc's index of names, and usually ends at the first. A privilege of PUBLIC does
+  -- not count, because a function that an upgrade has just created is still open to all. So the last test decides, and
+  -- the two before it only spare its cost.
+  return exists (
+    select from pg_proc p
+    where p.pronamespace = 'rdq'::regnamespace
+      and p.proname = any ((rdq._distinctive_names() ->> capability)::name[] collate "C")
+      and has_function_privilege(role, p.oid, 'execute')
+      and (p.proacl @> makeaclitem(role, p.proowner, 'execute', false)
+        or exists (select from aclexplode(p.proacl) e where pg_has_role(role, e.grantee, 'usage')))
+  );
+end
+$$;
+
+-- Tells whether the role of a row of rdq.access has gained or lost its functions since the row was written.
+create or replace function rdq._is_regranted(role_oid oid, capability text, had_functions boolean) returns boolean
+language sql stable
+return role_oid is not null and had_functions is distinct from rdq._has_functions(role_oid, capability);
+
 -- Inserts or replaces a row of rdq.access. The primary key includes the column "role", which must name no real role. So
 -- that column gets a hash of the role's OID and name.
 create or replace function rdq._put_access(role_oid oid, role_name text, capability text, queues text[]) returns void
@@ -3165,10 +3195,11 @@ declare
   digest constant text := encode(sha256(convert_to(concat(role_oid, ' ', role_name), 'UTF8')), 'hex');
   hash constant oid := ('x' || left(digest, 8))::bit(32)::bigint;
 begin
-  insert into rdq.access (role, capability, queues, role_oid, rolname)
-  values (hash, capability, queues, role_oid, role_name)
+  insert into rdq.access (role, capability, queues, role_oid, rolname, has_functions)
+  values (hash, capability, queues, role_oid, role_name, rdq._has_functions(role_oid, capability))
   on conflict on constraint access_pkey do update
-  set (queues, role_oid, rolname) = (excluded.queues, excluded.role_oid, excluded.rolname);
+  set (queues, role_oid, rolname, has_functions)
+    = (excluded.queues, excluded.role_oid, excluded.rolname, excluded.has_functions);
   update rdq.access a
   set stamp = rdq._stamp(rdq._server_id(), a.xmin)
   where a.role = hash and a.capability = _put_access.capability collate "C";
@@ -3185,7 +3216,9 @@ declare
   here constant text := rdq._server_id();
 begin
   if not exists (
-    select from rdq.access a where rdq._is_stale_role(a.role_oid, a.rolname, a.stamp, rdq._stamp(here, a.xmin))
+    select from rdq.access a
+    where rdq._is_stale_role(a.role_oid, a.rolname, a.stamp, rdq._stamp(here, a.xmin))
+      or rdq._is_regranted(a.role_oid, a.capability, a.has_functions)
     union all
     select from rdq.token t where rdq._is_stale_role(t.role_oid, t.role_name, t.stamp, rdq._stamp(here, t.xmin))
   ) then
@@ -3212,7 +3245,10 @@ begin
   for was in
     with stale as (
       delete from rdq.access a
-      where rdq._is_stale_role(a.role_oid, a.rolname, a.stamp, rdq._stamp(here, a.xmin))
+      where (
+          rdq._is_stale_role(a.role_oid, a.rolname, a.stamp, rdq._stamp(here, a.xmin))
+          or rdq._is_regranted(a.role_oid, a.capability, a.has_functions)
+        )
         and not (keeps_old and a.stamp is null and not rdq._is_inherited(a.role, a.capability, a.queues, a.xmin))
       returning a.*, a.xmin
     )
@@ -3226,7 +3262,8 @@ begin
         coalesce(was.rolname, was.role::text), was.capability, was.queues));
       continue;
     end if;
-    if was.is_moved and rdq._is_restored_without(was.oid, was.capability, was.xmin)
+    -- Missing functions prove nothing against a role that lacked them before the move too.
+    if was.is_moved and was.has_functions is not false and rdq._is_restored_without(was.oid, was.capability, was.xmin)
       or was.is_moved is null and rdq._is_inherited(was.oid, was.capability, was.queues, was.xmin)
     then
       raise warning 'the access of role % as % no longer applies: it has no privilege of that, so a restore may have '
@@ -3246,22 +3283,12 @@ $$;
 create or replace function rdq._is_restored_without(role oid, capability text, row_xmin xid) returns boolean
 language plpgsql stable
 as $$
-declare
-  needing constant name[] := array(
-    select unnest(c.names) from rdq._capabilities() c where c.capability = _is_restored_without.capability collate "C"
-    except
-    select unnest(c.names) from rdq._capabilities() c where _is_restored_without.capability collate "C" <> all (c.includes)
-  );
 begin
   -- The installation grants PUBLIC this sequence. If that grant is missing, the restore left out all privileges, and
   -- their absence proves nothing.
   return role is not null and has_sequence_privilege('public', 'rdq.horizon_era', 'select')
     and (select age(n.xmin) <= age(row_xmin) from pg_namespace n where n.nspname = 'rdq')
-    and not exists (
-      -- Not has_function_privilege(), because a function that an upgrade has just created is still open to PUBLIC.
-      select from pg_proc p, aclexplode(p.proacl) e
-      where p.pronamespace = 'rdq'::regnamespace and p.proname = any (needing) and pg_has_role(role, e.grantee, 'usage')
-    );
+    and not rdq._has_functions(role, capability);
 end
 $$;
 
@@ -53451,12 +53478,12 @@ begin
   select rdq._audited_access(grant_access.role::name, a.capability, a.queues) into before
   from rdq._take_access(role, capability) a
   where a.role_oid is not null or a.stamp is null;
-  perform rdq._put_access(rdq._role(role), role::name, capability, queues);
   after := rdq._audited_access(role::name, capability, queues);
   for object in select * from rdq._open_to_public() loop
     execute format('revoke all on %s from public', object);
   end loop;
   perform rdq._grant(role, capability);
+  perform rdq._put_access(rdq._role(role), role::name, capability, queues);
   perform rdq._propagate_ddl(propagation);
   if after is distinct from before then
     perform rdq._audit('grant_access', before => before, after => after);
@@ -53641,6 +53668,19 @@ as $$
     from rdq._capabilities() c, unnest(c.includes) included
     group by included
   ) i
+$$;
+
+-- Returns, for each capability, the names that a role can have only through it or one that includes it. It is
+-- immutable, so the planner computes it once.
+create or replace function rdq._distinctive_names() returns jsonb
+language sql immutable
+as $$
+  select jsonb_object_agg(own.capability, array(
+    select unnest(own.names)
+    except
+    select unnest(other.names) from rdq._capabilities() other where own.capability <> all (other.includes)
+  )::text)
+  from rdq._capabilities() own
 $$;
 
 -- Returns every function and view that a capability gives, or null if there is no such capability.

@@ -33,12 +33,12 @@ begin
   select rdq._audited_access(grant_access.role::name, a.capability, a.queues) into before
   from rdq._take_access(role, capability) a
   where a.role_oid is not null or a.stamp is null;
-  perform rdq._put_access(rdq._role(role), role::name, capability, queues);
   after := rdq._audited_access(role::name, capability, queues);
   for object in select * from rdq._open_to_public() loop
     execute format('revoke all on %s from public', object);
   end loop;
   perform rdq._grant(role, capability);
+  perform rdq._put_access(rdq._role(role), role::name, capability, queues);
   perform rdq._propagate_ddl(propagation);
   if after is distinct from before then
     perform rdq._audit('grant_access', before => before, after => after);
@@ -223,6 +223,19 @@ as $$
     from rdq._capabilities() c, unnest(c.includes) included
     group by included
   ) i
+$$;
+
+-- Returns, for each capability, the names that a role can have only through it or one that includes it. It is
+-- immutable, so the planner computes it once.
+create or replace function rdq._distinctive_names() returns jsonb
+language sql immutable
+as $$
+  select jsonb_object_agg(own.capability, array(
+    select unnest(own.names)
+    except
+    select unnest(other.names) from rdq._capabilities() other where own.capability <> all (other.includes)
+  )::text)
+  from rdq._capabilities() own
 $$;
 
 -- Returns every function and view that a capability gives, or null if there is no such capability.

@@ -61,6 +61,31 @@ language sql stable
 return stamp is null
   or role_oid is not null and (pg_get_userbyid(role_oid) <> role_name collate "C" or stamp <> unmoved);
 
+-- Tells whether a role was granted one of the functions that only this capability brings. A role lacks them all if it
+-- was dropped and made anew, or on purpose, if it calls only the application's security definer functions.
+create or replace function rdq._has_functions(role oid, capability text) returns boolean
+language plpgsql stable
+as $$
+begin
+  -- Each tick asks this. It walks pg_proc's index of names, and usually ends at the first. A privilege of PUBLIC does
+  -- not count, because a function that an upgrade has just created is still open to all. So the last test decides, and
+  -- the two before it only spare its cost.
+  return exists (
+    select from pg_proc p
+    where p.pronamespace = 'rdq'::regnamespace
+      and p.proname = any ((rdq._distinctive_names() ->> capability)::name[] collate "C")
+      and has_function_privilege(role, p.oid, 'execute')
+      and (p.proacl @> makeaclitem(role, p.proowner, 'execute', false)
+        or exists (select from aclexplode(p.proacl) e where pg_has_role(role, e.grantee, 'usage')))
+  );
+end
+$$;
+
+-- Tells whether the role of a row of rdq.access has gained or lost its functions since the row was written.
+create or replace function rdq._is_regranted(role_oid oid, capability text, had_functions boolean) returns boolean
+language sql stable
+return role_oid is not null and had_functions is distinct from rdq._has_functions(role_oid, capability);
+
 -- Inserts or replaces a row of rdq.access. The primary key includes the column "role", which must name no real role. So
 -- that column gets a hash of the role's OID and name.
 create or replace function rdq._put_access(role_oid oid, role_name text, capability text, queues text[]) returns void
@@ -70,10 +95,11 @@ declare
   digest constant text := encode(sha256(convert_to(concat(role_oid, ' ', role_name), 'UTF8')), 'hex');
   hash constant oid := ('x' || left(digest, 8))::bit(32)::bigint;
 begin
-  insert into rdq.access (role, capability, queues, role_oid, rolname)
-  values (hash, capability, queues, role_oid, role_name)
+  insert into rdq.access (role, capability, queues, role_oid, rolname, has_functions)
+  values (hash, capability, queues, role_oid, role_name, rdq._has_functions(role_oid, capability))
   on conflict on constraint access_pkey do update
-  set (queues, role_oid, rolname) = (excluded.queues, excluded.role_oid, excluded.rolname);
+  set (queues, role_oid, rolname, has_functions)
+    = (excluded.queues, excluded.role_oid, excluded.rolname, excluded.has_functions);
   update rdq.access a
   set stamp = rdq._stamp(rdq._server_id(), a.xmin)
   where a.role = hash and a.capability = _put_access.capability collate "C";
@@ -90,7 +116,9 @@ declare
   here constant text := rdq._server_id();
 begin
   if not exists (
-    select from rdq.access a where rdq._is_stale_role(a.role_oid, a.rolname, a.stamp, rdq._stamp(here, a.xmin))
+    select from rdq.access a
+    where rdq._is_stale_role(a.role_oid, a.rolname, a.stamp, rdq._stamp(here, a.xmin))
+      or rdq._is_regranted(a.role_oid, a.capability, a.has_functions)
     union all
     select from rdq.token t where rdq._is_stale_role(t.role_oid, t.role_name, t.stamp, rdq._stamp(here, t.xmin))
   ) then
@@ -117,7 +145,10 @@ begin
   for was in
     with stale as (
       delete from rdq.access a
-      where rdq._is_stale_role(a.role_oid, a.rolname, a.stamp, rdq._stamp(here, a.xmin))
+      where (
+          rdq._is_stale_role(a.role_oid, a.rolname, a.stamp, rdq._stamp(here, a.xmin))
+          or rdq._is_regranted(a.role_oid, a.capability, a.has_functions)
+        )
         and not (keeps_old and a.stamp is null and not rdq._is_inherited(a.role, a.capability, a.queues, a.xmin))
       returning a.*, a.xmin
     )
@@ -131,7 +162,8 @@ begin
         coalesce(was.rolname, was.role::text), was.capability, was.queues));
       continue;
     end if;
-    if was.is_moved and rdq._is_restored_without(was.oid, was.capability, was.xmin)
+    -- Missing functions prove nothing against a role that lacked them before the move too.
+    if was.is_moved and was.has_functions is not false and rdq._is_restored_without(was.oid, was.capability, was.xmin)
       or was.is_moved is null and rdq._is_inherited(was.oid, was.capability, was.queues, was.xmin)
     then
       raise warning 'the access of role % as % no longer applies: it has no privilege of that, so a restore may have '
@@ -151,22 +183,12 @@ $$;
 create or replace function rdq._is_restored_without(role oid, capability text, row_xmin xid) returns boolean
 language plpgsql stable
 as $$
-declare
-  needing constant name[] := array(
-    select unnest(c.names) from rdq._capabilities() c where c.capability = _is_restored_without.capability collate "C"
-    except
-    select unnest(c.names) from rdq._capabilities() c where _is_restored_without.capability collate "C" <> all (c.includes)
-  );
 begin
   -- The installation grants PUBLIC this sequence. If that grant is missing, the restore left out all privileges, and
   -- their absence proves nothing.
   return role is not null and has_sequence_privilege('public', 'rdq.horizon_era', 'select')
     and (select age(n.xmin) <= age(row_xmin) from pg_namespace n where n.nspname = 'rdq')
-    and not exists (
-      -- Not has_function_privilege(), because a function that an upgrade has just created is still open to PUBLIC.
-      select from pg_proc p, aclexplode(p.proacl) e
-      where p.pronamespace = 'rdq'::regnamespace and p.proname = any (needing) and pg_has_role(role, e.grantee, 'usage')
-    );
+    and not rdq._has_functions(role, capability);
 end
 $$;
 

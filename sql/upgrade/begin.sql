@@ -128,7 +128,8 @@ declare
   end::name[] || case
     when loads_functions and (
       select count(*) < 2 from pg_attribute
-      where (attrelid, attname) in ((to_regclass('rdq.saved_value'), 'changed_at'), (to_regclass('rdq.token'), 'stamp'))
+      where (attrelid, attname)
+        in ((to_regclass('rdq.saved_value'), 'changed_at'), (to_regclass('rdq.access'), 'has_functions'))
     ) then '{access,run,saved_value,tally,token}'
   end::name[];
   -- These tables only gain indexes, so a SHARE lock is enough, and readers need not wait while they hold other locks.

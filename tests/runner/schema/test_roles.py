@@ -245,6 +245,43 @@ def test_a_role_that_was_made_anew_just_before_the_dump_gets_nothing(old, start)
     assert unbound(new.dsn()) == {"role anew": "warning"}
 
 
+@pytest.mark.parametrize("is_dumped", [True, False], ids=["dump", "pg_upgrade"])
+def test_a_role_that_may_only_call_a_wrapper_keeps_its_access_in_a_move(old, start, is_dumped):
+    execute(
+        old.dsn(),
+        """revoke all on all routines in schema rdq from stays, anew;
+        revoke all on schema rdq from stays""",
+    )
+    tick(old.dsn())
+    # This one gets its functions back by hand, so their absence counts against it again.
+    execute(old.dsn(), "grant execute on all routines in schema rdq to anew")
+    tick(old.dsn())
+    execute(old.dsn(), "drop owned by anew; drop role anew; create role anew")
+    new = start(Server)
+    if is_dumped:
+        create_roles(new.dsn(), GRANTED)
+        moves.restore(old, old.dsn(), new.dsn())
+    else:
+        moves.upgrade(old, new)
+    tick(new.dsn())
+    others = {name: name for name in GRANTED if name != "anew"}
+    assert access(new.dsn()) == valid(new.dsn(), old.tokens) == others
+
+
+def test_a_viewer_that_takes_the_name_of_a_dropped_admin_is_no_admin_after_a_restore(start):
+    old, new = start(prepare=migrate), start()
+    create_roles(old.dsn(), ["boss", "guest"])
+    create_roles(new.dsn(), ["boss"])
+    execute(
+        old.dsn(),
+        """select rdq.grant_access('boss', 'admin'), rdq.grant_access('guest', 'viewer');
+        drop owned by boss; drop role boss; alter role guest rename to boss""",
+    )
+    moves.restore(old, old.dsn(), new.dsn())
+    tick(new.dsn())
+    assert execute(new.dsn(), "select from rdq.grants where capability = 'admin'") == []
+
+
 def test_a_server_that_hides_its_identifier_follows_a_rename(start):
     server = start()
     execute(

@@ -59,7 +59,7 @@ def test_a_step_that_was_committed_but_not_recorded_is_run_again(installed, usua
     execute(installed, "drop index rdq.lease_by_place, rdq.recovery_task_by_failure")
     execute(installed, "drop index rdq.lease_by_lane_expiry")
     execute(installed, "drop table rdq.saved_value cascade")
-    execute(installed, "alter table rdq.token drop column stamp cascade")
+    execute(installed, "alter table rdq.access drop column has_functions cascade")
     assert migrate(installed).steps == tuple(s.id for s in schema_files.steps() if not s.is_base)
     assert dump(installed) == usual_dump
     assert execute(installed, "select role from rdq.grants") == [("rdq_owner",)]
