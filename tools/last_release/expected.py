@@ -38,7 +38,7 @@ ADAPTED: Final[dict[str, str]] = {
     ),
     # Private: a column marks this release.
     '"drop table rdq.saved_value cascade"': (
-        '"drop table rdq.saved_value cascade; alter table rdq.token drop stamp cascade"'
+        '"drop table rdq.saved_value cascade; alter table rdq.access drop has_functions cascade"'
     ),
     # Private: a step alters the table behind rdq.grants, so another view holds up the functions.
     'reader.execute("select from rdq.grants")': 'reader.execute("select from rdq.endpoints")',
@@ -55,6 +55,10 @@ ADAPTED: Final[dict[str, str]] = {
         "select format('create or replace function rdq._loaded_names() returns text[]"
         " return %L::text[]', rdq._loaded_names() || rdq._routine_name('submit', '1', '{queue}'))"
         r" \\gexec\ndrop view rdq.queue_stats cascade;"
+    ),
+    # Inventory: only migrate runs one of the files of sql/.
+    "sorted([schema_files.BEGIN, *included": (
+        "sorted([schema_files.BEGIN, schema_files.UNLOCK_ACCESS, *included"
     ),
     # Inventory: there is a new setting, a new option of a redrive, and a new reason to wait.
     'rdq.queue_settings where queue = %s", queue))': (

@@ -90,6 +90,7 @@ def test_install_sql_includes_every_file_once_and_the_steps_in_order() -> None:
         str(path.relative_to(schema_files.SQL)) for path in schema_files.SQL.glob("*/*.sql")
     ]
     assert included[: len(steps) + 1] == [schema_files.BEGIN, *steps]
+    functions.remove(schema_files.UNLOCK_ACCESS)  # only migrate runs it
     assert sorted([schema_files.BEGIN, *included[len(steps) + 1 :]]) == sorted(functions)
 
 
