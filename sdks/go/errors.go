@@ -74,8 +74,7 @@ func typed(err error) error {
 	if !strings.HasPrefix(code, "RD") {
 		return err
 	}
-	var pg *pgconn.PgError
-	if errors.As(err, &pg) {
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return &Error{Code: code, Message: pg.Message, Hint: pg.Hint, cause: err}
 	}
 	return &Error{Code: code, Message: err.Error(), cause: err}

@@ -8,7 +8,7 @@ from tests.support.commands import ROOT
 from tests.support.documents import blocks
 
 PAGE: Final = "docs/sdks/java.md"
-BOOT_VERSIONS: Final = ("4.2.0", "3.5.16")
+BOOT_VERSIONS: Final = ("4.2.1", "3.5.16")
 
 _POM: Final = """
     <project xmlns="http://maven.apache.org/POM/4.0.0">
@@ -16,13 +16,13 @@ _POM: Final = """
       <groupId>shop</groupId><artifactId>{name}</artifactId><version>1</version>
       {more}
       <properties>
-        <maven.compiler.release>17</maven.compiler.release>
+        <maven.compiler.release>25</maven.compiler.release>
         <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
       </properties>
       <build><plugins>
         <plugin><artifactId>maven-resources-plugin</artifactId><version>3.5.0</version></plugin>
         <plugin><artifactId>maven-compiler-plugin</artifactId><version>3.16.0</version></plugin>
-        <plugin><artifactId>maven-surefire-plugin</artifactId><version>3.6.1</version></plugin>
+        <plugin><artifactId>maven-surefire-plugin</artifactId><version>3.7.0</version></plugin>
         <plugin><artifactId>maven-dependency-plugin</artifactId><version>3.11.0</version></plugin>
       </plugins></build>
     </project>
@@ -71,16 +71,16 @@ def _projects() -> dict[str, Project]:
     jpa = starter.replace("</dependency>", f"{no_jackson}</dependency>")
     jpa += depending_on(f"{_STARTER}-data-jpa", f"{_STARTER}-actuator")
     clients = depending_on(
-        "com.stripe:stripe-java:31.1.0",
-        "io.grpc:grpc-netty-shaded:1.84.1",
-        "io.grpc:grpc-stub:1.84.1",
+        "com.stripe:stripe-java:34.1.0",
+        "io.grpc:grpc-netty-shaded:1.86.0",
+        "io.grpc:grpc-stub:1.86.0",
         "org.eclipse.angus:angus-mail:2.0.5",
-        "org.springframework:spring-web:7.1.0",
-        "software.amazon.awssdk:sqs:2.59.7",
-        "software.amazon.awssdk:url-connection-client:2.59.7",
+        "org.springframework:spring-web:7.1.1",
+        "software.amazon.awssdk:sqs:2.61.10",
+        "software.amazon.awssdk:url-connection-client:2.61.10",
     )
     flyway = depending_on(
-        "org.flywaydb:flyway-database-postgresql:13.13.0", "org.postgresql:postgresql:42.7.14"
+        "org.flywaydb:flyway-database-postgresql:13.15.0", "org.postgresql:postgresql:42.7.15"
     )
     programs = _read("java/Certified", "java/Failed", "java/Pooled", "story/Fail")
     return {

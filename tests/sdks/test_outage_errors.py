@@ -143,10 +143,10 @@ def python(_: pytest.TempPathFactory) -> list[str]:
 
 def go(folders: pytest.TempPathFactory) -> list[str]:
     modules = (
-        "github.com/aws/aws-sdk-go-v2/service/sqs@v1.53.0",
-        "github.com/go-sql-driver/mysql@v1.9.3",
-        "github.com/sashabaranov/go-openai@v1.43.0",
-        "google.golang.org/grpc@v1.85.0",
+        "github.com/aws/aws-sdk-go-v2/service/sqs@v1.55.6",
+        "github.com/go-sql-driver/mysql@v1.11.0",
+        "github.com/sashabaranov/go-openai@v1.44.0",
+        "google.golang.org/grpc@v1.86.0",
     )
 
     def go_clients(folder: Path) -> list[str]:
@@ -161,12 +161,12 @@ def java(folders: pytest.TempPathFactory) -> list[str]:
 
 def typescript(folders: pytest.TempPathFactory) -> list[str]:
     packages = (
-        "@aws-sdk/client-sqs@3.1193.0",
+        "@aws-sdk/client-sqs@3.1197.0",
         "@grpc/grpc-js@1.14.7",
         "axios@1.23.0",
         "mysql2@3.27.0",
-        "nodemailer@11.4.1",
-        "openai@6.49.0",
+        "nodemailer@11.4.4",
+        "openai@7.83.0",
         "stripe@23.4.0",
     )
     sdk = once(folders, TypeScriptSdk)

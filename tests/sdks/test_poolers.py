@@ -17,7 +17,7 @@ CALLS = 3
 
 def go_program(folder):
     source = (PROGRAMS / "go/failed.go").read_text()
-    return GoSdk(folder).program(source, "github.com/lib/pq@v1.10.9")
+    return GoSdk(folder).program(source, "github.com/lib/pq@v1.12.3")
 
 
 @pytest.fixture(scope="module", params=["pgxpool", "stdlib", "pq", "typescript", "java"])

@@ -162,7 +162,7 @@ def test_a_handler_is_tested_without_a_database(sdk: TypeScriptSdk) -> None:
 def test_the_adapters_of_the_page_join_their_transactions(
     sdk: TypeScriptSdk, variables: Environment
 ) -> None:
-    libraries = "knex@3 kysely@0.28 drizzle-orm@0.45 postgres@4 prisma@7 @prisma/client@7"
+    libraries = "knex@3 kysely@0.29 drizzle-orm@0.45 postgres@4 prisma@7 @prisma/client@7"
     project = sdk.project_with(*libraries.split(), "@prisma/adapter-pg@7")
     (project / "schema.prisma").write_text(
         'generator client {\nprovider = "prisma-client-js"\n}\n'

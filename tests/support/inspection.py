@@ -5,7 +5,7 @@ from pathlib import Path
 
 from playwright.sync_api import Page
 
-AXE = "axe-core@4.14.1"
+AXE = "axe-core@4.14.2"
 
 _FINDINGS = """async options => {
   const {violations} = await axe.run({...options, resultTypes: ["violations"], preload: false});

@@ -39,8 +39,9 @@ def java(folder=ROOT / "sdks/java"):
 
 
 def typescript(folder=ROOT / "sdks/typescript"):
+    """Read with the TypeScript of the linters: version 7 has no such API."""
     with tempfile.TemporaryDirectory() as project:
         for name in ("package.json", "package-lock.json", ".npmrc"):
-            shutil.copy(folder / name, project)
+            shutil.copy(folder / "lint" / name, project)
         run("npm", "ci", "--prefer-offline", "--no-audit", "--no-fund", cwd=project)
         return run("node", READERS / "surface.mjs", folder, cwd=project).splitlines()

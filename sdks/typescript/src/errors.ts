@@ -235,7 +235,9 @@ function brand(kind: { prototype: Error }, name: string): void {
   Object.defineProperty(kind.prototype, key, { value: true });
   Object.defineProperty(kind, Symbol.hasInstance, {
     value(this: unknown, value: unknown): boolean {
-      return this === kind ? key in Object(value) : Function.prototype[Symbol.hasInstance].call(this, value);
+      return this === kind
+        ? key in (Object(value) as object)
+        : Function.prototype[Symbol.hasInstance].call(this, value);
     },
   });
 }

@@ -20,7 +20,7 @@ async function proxy(
     near.pipe(far);
     for (const socket of [near, far])
       socket.on("error", () => near.destroy()).on("close", () => (near.destroy(), far.destroy()));
-    far.on("data", (answer) => {
+    far.on("data", (answer: Buffer) => {
       const verdict = filter(answer, near);
       if (verdict === "pass") near.write(answer);
       if (verdict === "cut") near.destroy();

@@ -1,5 +1,5 @@
 // Prints a fact for each name that the package in the given folder exports.
-// It runs in a folder that has the package's dependencies.
+// It runs in a folder that has the dependencies of the package's linters.
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
