@@ -35,8 +35,10 @@ BIN := .venv/bin
 UV := $(BIN)/uv --quiet
 MINIMUM := build/minimum
 # What rdq supports, oldest first. The tests and .ci/run read this line too.
-PYTHONS := 3.11 3.12 3.13 3.14
+PYTHONS := 3.14 3.15
 OLDEST := build/pythons/$(firstword $(PYTHONS))
+# What earlier releases run on, in the tests of upgrades. The tests read this line too.
+RELEASES_PYTHON := 3.11
 
 .PHONY: demo demo-server demo-partners demo-brokers demo-console test pgtap test-tools test-extended test-all test-full test-thorough test-minimum test-last-release release lint lint-python lint-sql lint-go lint-java lint-typescript lock bench chaos etcd docs reference pictures tables rabbitmq grpcurl kubernetes proto clean
 
@@ -63,7 +65,8 @@ test: $(if $(filter docker,$(PG)),.venv/docker)
 pgtap: .venv/test
 	@$(BIN)/python -m tools.quick $(ARGS)
 
-test-tools: .venv/contributing $(PYTHONS:%=build/pythons/%/installed) build/confluent/installed rabbitmq grpcurl
+test-tools: .venv/contributing $(patsubst %,build/pythons/%/installed,$(RELEASES_PYTHON) $(PYTHONS))
+test-tools: build/confluent/installed rabbitmq grpcurl
 
 test-extended:
 	$(MAKE) test SUITE=extended
@@ -124,7 +127,7 @@ lint-typescript:
 	sdks/typescript/lint/node_modules/.bin/prettier --print-width 120 --check tests/surface/sdk_readers/surface.mjs tests/calls/ways/programs/*.mjs
 
 lock: | $(BIN)/uv
-	$(UV) pip compile pyproject.toml --all-extras --universal --python-version 3.11 --no-annotate \
+	$(UV) pip compile pyproject.toml --all-extras --universal --python-version $(firstword $(PYTHONS)) --no-annotate \
 	  --custom-compile-command 'make lock' --output-file requirements.lock $(ARGS)
 
 bench: .venv/bench $(if $(findstring intake,$(ARGS)),rabbitmq)
@@ -193,18 +196,18 @@ $(MINIMUM)/installed: $(OLDEST)/installed
 	$(UV) pip install --python $(MINIMUM) --resolution lowest-direct --editable '.[test]'
 	touch $@
 
-# Confluent's serializers, which need a newer authlib than the tests can have.
+# Confluent's serializers, apart, so that their dependencies hide none that the extra `schemas` lacks.
 build/confluent/installed: requirements.lock | $(BIN)/uv
 	$(UV) venv --clear --python $(BIN)/python $(@D)
 	$(UV) pip install --python $(@D) "$$(sed -n 's/^confluent-kafka==/confluent-kafka[avro,json,protobuf]==/p' $<)"
 	touch $@
 
-# Each supported Python: conda-forge's. Without micromamba, uv finds or downloads one.
+# Each Python, with what the runner and the server depend on: conda-forge's. Without micromamba, uv finds or downloads one.
 build/pythons/%/installed: pyproject.toml requirements.lock | $(BIN)/uv
 	test -x build/conda/$*/bin/python || ! command -v micromamba >/dev/null || \
 	  micromamba create --yes --quiet --no-pyc --prefix $(CURDIR)/build/conda/$* --channel conda-forge python=$*
 	PATH="$(CURDIR)/build/conda/$*/bin:$$PATH" $(UV) venv --clear --python $* $(@D)
-	$(UV) pip install --python $(@D) --constraints requirements.lock --editable '.[server]'
+	$(UV) pip install --python $(@D) --constraints requirements.lock --requirements pyproject.toml --extra server
 	touch $@
 
 $(BIN)/uv:

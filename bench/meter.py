@@ -205,7 +205,7 @@ def _status_bytes(pid: int, field: str) -> int:
 def processor_seconds(*roots: int) -> list[float]:
     """Return the seconds of each root's process with all that descend from it."""
     # A child that ends during a reading is missed, if its parent was read before.
-    return list(map(max, _read_seconds(roots), _read_seconds(roots)))
+    return list(map(max, _read_seconds(roots), _read_seconds(roots), strict=True))
 
 
 def _read_seconds(roots: tuple[int, ...]) -> list[float]:

@@ -78,7 +78,7 @@ PEERS: Final[Sequence[Peer]] = (
     Peer(
         name="oban",
         module="oban",
-        installation=Python(("oban==0.7.0", "psycopg[binary]==3.3.9"), at_least=(3, 12)),
+        installation=Python(("oban==0.7.0", "psycopg[binary]==3.3.9")),
         drained="""
             /* bench */ select not exists (
               select from oban_jobs

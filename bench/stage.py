@@ -155,7 +155,7 @@ def _revision() -> str:
     command = ["git", "describe", "--always", "--dirty", "--exclude=*"]
     try:
         answer = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True)
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return "unknown"
     return answer.stdout.strip()
 

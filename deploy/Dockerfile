@@ -2,8 +2,8 @@
 #
 #   docker build --file deploy/Dockerfile --tag rdq-runner .
 
-# --build-arg BASE=… takes any Debian or Ubuntu that has Python 3.11 or newer, with the module venv.
-ARG BASE=python:3.13-slim-trixie
+# --build-arg BASE=… takes any Debian or Ubuntu that has Python 3.14 or newer, with the module venv.
+ARG BASE=python:3.15-slim-trixie
 
 FROM ${BASE} AS build
 # --build-arg EXTRAS=server,grpc,kafka adds gRPC, and the client of a broker for rdq-runner intake.

@@ -11,8 +11,6 @@ from typing import (
     Concatenate,
     Final,
     Literal,
-    ParamSpec,
-    TypeVar,
     Unpack,
     get_args,
     overload,
@@ -35,16 +33,6 @@ from rdq_runner.tasks.payload_types import with_payload
 from rdq_runner.tasks.registration import Handler, Isolation, Registration
 from rdq_runner.tasks.reports import AfterHook
 from rdq_runner.tasks.task import Task
-
-A = TypeVar("A", bound=AfterHook)
-D = TypeVar("D", bound=Callable[[DeadEvent], object])
-E = TypeVar("E", bound=Callable[[Event], object])
-F = TypeVar("F", bound=Callable[[Task], object])
-H = TypeVar("H", bound=Handler)
-K = TypeVar("K", bound=Hook)
-P = ParamSpec("P")
-R = TypeVar("R")
-T = TypeVar("T")
 
 # Ten years, as in SQL. Python limits how long a thread can wait for a lock.
 _LONGEST_TIMEOUT_SECONDS: Final = 315_576_000
@@ -102,22 +90,22 @@ class Handlers(Mapping[str, Handler]):
         self._after: tuple[AfterHook, ...] = ()
 
     @overload
-    def handler(
+    def handler[F: Callable[[Task], object]](
         self, name: str, *, transactional: Literal[False] = False, **options: Unpack[_Options]
     ) -> Callable[[F], F]: ...
 
     @overload
-    def handler(
+    def handler[H: Handler](
         self, name: str, *, transactional: bool, **options: Unpack[_Options]
     ) -> Callable[[H], H]: ...
 
     @overload
-    def handler(
+    def handler[**P, R](
         self, name: str, *, queue: str, transactional: bool = False, **options: Unpack[_Options]
     ) -> Callable[[Callable[P, R]], QueuedHandler[P, R, Payload]]: ...
 
     @overload
-    def handler(
+    def handler[T, **P, R](
         self,
         name: str,
         *,
@@ -127,7 +115,7 @@ class Handlers(Mapping[str, Handler]):
     ) -> Callable[[Callable[Concatenate[Task, T, P], R]], Callable[Concatenate[Task, T, P], R]]: ...
 
     @overload
-    def handler(
+    def handler[T, **P, R](
         self,
         name: str,
         *,
@@ -334,7 +322,7 @@ class Handlers(Mapping[str, Handler]):
 
         return register
 
-    def on_dead(self, function: D) -> D:
+    def on_dead[D: Callable[[DeadEvent], object]](self, function: D) -> D:
         """Register a function, plain or async, that takes the `DeadEvent` of a task that died.
 
         It becomes a handler with the function's name, which the queue setting ``on_dead`` can name.
@@ -346,7 +334,7 @@ class Handlers(Mapping[str, Handler]):
         self._on(function, DeadEvent)
         return function
 
-    def on_event(self, function: E) -> E:
+    def on_event[E: Callable[[Event], object]](self, function: E) -> E:
         """Register a function that takes an `Event`, as `on_dead` does, for ``on_event``."""
         self._on(function, Event)
         return function
@@ -358,7 +346,7 @@ class Handlers(Mapping[str, Handler]):
         _check_call(f"handler {name!r}", function, "one event")
         self.handler(name)(as_handler(function, expected))
 
-    def around(self, hook: K) -> K:
+    def around[K: Hook](self, hook: K) -> K:
         """Register a hook: a function that takes a `Task` and returns a context manager::
 
             @handlers.around
@@ -398,7 +386,7 @@ class Handlers(Mapping[str, Handler]):
         self._apply_hooks()
         return hook
 
-    def after(self, hook: A) -> A:
+    def after[A: AfterHook](self, hook: A) -> A:
         """Register a plain function that takes a `Task` and the `Report` of its attempt.
 
         It is called once the database has recorded a success or a failure, also that of a callback.

@@ -106,7 +106,8 @@ def _class(node: ast.ClassDef) -> Iterator[str]:
         return not name.startswith("_") and f"{node.name}.{name}" not in FOR_THE_RUNNER
 
     methods = {member.name: member for member in node.body if isinstance(member, Function)}
-    head = f"class {node.name}({', '.join(map(ast.unparse, node.bases))})".removesuffix("()")
+    generic = f"{node.name}[{', '.join(map(ast.unparse, node.type_params))}]".removesuffix("[]")
+    head = f"class {generic}({', '.join(map(ast.unparse, node.bases))})".removesuffix("()")
     if "__init__" in methods:
         head += ":\n" + textwrap.indent(_signature(methods["__init__"]), "    ")
     yield _code(head)

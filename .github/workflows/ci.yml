@@ -25,14 +25,14 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - run: make test PG=${{ matrix.postgresql }}
 
   all:
     runs-on: ubuntu-latest
     timeout-minutes: 150
     container:
-      image: python:3.11-bookworm
+      image: python:3.15-bookworm
       options: --init # the tests kill processes, and something must reap their children
     strategy:
       fail-fast: false
@@ -49,8 +49,11 @@ jobs:
           cache: false
       - uses: actions/setup-node@v4
         with:
-          node-version: 20
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
+      - run: |
+          micromamba create --yes --prefix /opt/tools --channel conda-forge openjdk=25 maven rust
+          echo /opt/tools/bin >>"$GITHUB_PATH"
       - run: bash .ci/run && make test-thorough
         env:
           PG: ${{ matrix.postgresql }}

@@ -65,7 +65,7 @@ def _time(value: object, pattern: str | None = None) -> float | None:
             )
         if isinstance(value, datetime):
             return value.replace(tzinfo=value.tzinfo or UTC).timestamp()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     return float(value) if isinstance(value, int) else None
 

@@ -13,7 +13,7 @@ import time
 from collections.abc import Mapping, Sequence
 from concurrent.futures import Future, wait
 from contextlib import suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from uuid import UUID
 
 from rdq_brokers import copies, credentials, decoding, originals, parcels, review
@@ -37,8 +37,6 @@ from rdq_brokers.silence import Readers, Silence
 from rdq_brokers.store import UNREAD_TASKS, Abandoned, Cursor, Obstacle, Store
 from rdq_runner.database.rows import Claim
 from rdq_runner.text.logs import LogThrottle, log
-
-T = TypeVar("T")
 
 # The longest that a due task waits in an idle source.
 WAIT_SECONDS: Final = 0.25
@@ -372,14 +370,14 @@ class SourceLoop:
         self._result(last)  # calls are made in their order
         self._metrics.sends.labels(source.name, "confirmed").inc(len(confirmed))
 
-    def _result(self, call: Future[T]) -> T:
+    def _result[T](self, call: Future[T]) -> T:
         """Wait for the database, and only then raise what the broker has raised meanwhile."""
         result = self._answer(call)
         if self._broken:
             raise self._broken
         return result
 
-    def _answer(self, call: Future[T]) -> T:
+    def _answer[T](self, call: Future[T]) -> T:
         """Wait for the database, however long it takes, and keep the broker's connection."""
         while wait([call], LOOK_SECONDS).not_done:
             try:

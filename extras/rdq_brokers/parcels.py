@@ -300,7 +300,7 @@ def outgoing(
         )
         topic = _consumer(source, named)
         is_edited = decoding.restored(records, message, origin, is_edited, topic)
-    except (AttributeError, KeyError, TypeError, ValueError):
+    except AttributeError, KeyError, TypeError, ValueError:
         raise Unroutable(f"this task is no letter from {source.broker} that can be sent") from None
     if is_gone:
         raise Unroutable(_GONE)

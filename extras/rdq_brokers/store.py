@@ -13,7 +13,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from datetime import datetime, timedelta
 from enum import StrEnum
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from uuid import UUID
 
 import psycopg
@@ -31,7 +31,6 @@ from rdq_runner.text import storable
 from rdq_runner.text.logs import LogThrottle, log
 from rdq_runner.text.storable import Json
 
-T = TypeVar("T")
 Trip = tuple[UUID, int]  # a task and the number of its attempt
 Cursor = tuple[datetime, UUID]  # when a dead letter died, and its task
 
@@ -338,10 +337,10 @@ class Store:
         self._thread.submit(self._session.close)
         self._thread.shutdown(wait=False)
 
-    def _start(self, call: Callable[[Functions], T]) -> Future[T]:
+    def _start[T](self, call: Callable[[Functions], T]) -> Future[T]:
         return self._thread.submit(self._insist, call)
 
-    def _insist(self, call: Callable[[Functions], T]) -> T:
+    def _insist[T](self, call: Callable[[Functions], T]) -> T:
         while True:
             pause = REFUSED_SECONDS
             try:

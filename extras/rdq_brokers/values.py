@@ -61,7 +61,7 @@ def _differ(ours: object, theirs: object) -> bool:
     if isinstance(ours, dict) and isinstance(theirs, dict):
         return any(_differ(ours[name], theirs[name]) for name in ours.keys() & theirs.keys())
     if isinstance(ours, list) and isinstance(theirs, list):
-        return len(ours) != len(theirs) or any(map(_differ, ours, theirs))
+        return len(ours) != len(theirs) or any(map(_differ, ours, theirs, strict=True))
     with suppress(ValueError, ArithmeticError):
         if isinstance(ours, str) and isinstance(theirs, str):
             return datetime.fromisoformat(ours) != datetime.fromisoformat(theirs)

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from random import Random
-from typing import Final, TypeVar
+from typing import Final
 
 from proof.chaos.client import Client
 from proof.chaos.fleet import Worker
@@ -16,10 +16,9 @@ from proof.chaos.workload import LEASE_SECONDS
 from tests.support.networks import Network
 
 PATIENCE_SECONDS: Final = 180
-T = TypeVar("T")
 
 
-def wait_for(what: str, find: Callable[[], T | None]) -> T:
+def wait_for[T](what: str, find: Callable[[], T | None]) -> T:
     deadline = time.monotonic() + PATIENCE_SECONDS
     while not (found := find()):
         if time.monotonic() > deadline:

@@ -18,7 +18,7 @@ from contextlib import ExitStack, closing, suppress
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from random import Random
-from typing import Any, Final, Self, TypeVar
+from typing import Any, Final, Self
 
 import psycopg
 
@@ -27,8 +27,6 @@ from proof.chaos.faults import send
 from proof.chaos.system import Fault, address
 from rdq_runner.testing.private_server import unprivileged_user
 from tools.postgres import free_ports, system_binaries
-
-T = TypeVar("T")
 
 PATRONI: Final = Path(__file__).parents[2] / "build/patroni"
 """Where `make chaos` installs it, for the system's Python."""
@@ -49,7 +47,7 @@ _CANCEL_SUBMITS: Final = """
 """
 
 
-def until(what: str, ask: Callable[[], T | None]) -> T:
+def until[T](what: str, ask: Callable[[], T | None]) -> T:
     """Return the first true answer."""
     deadline = time.monotonic() + PATIENCE_SECONDS
     while not (answer := ask()):

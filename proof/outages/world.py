@@ -132,7 +132,7 @@ class World:
     def outages(self) -> list[Outage]:
         """The times in which the service is down."""
         starts, ends = {p.since for p in self.phases}, {p.until for p in self.phases}
-        return list(map(Outage, sorted(starts - ends), sorted(ends - starts)))
+        return list(map(Outage, sorted(starts - ends), sorted(ends - starts), strict=False))
 
     @property
     def is_strict(self) -> bool:
@@ -260,7 +260,7 @@ def _draw_endless(seed: int, random: Random, *, may_pause: bool) -> World:
 def _draw_restart(seed: int, random: Random) -> World:
     length = random.uniform(MINUTE, 5 * MINUTE)
     edges = [START + length * share for share in (0, 0.15, 0.7, 1)]
-    world = _draw_small(seed, list(map(Phase, edges, edges[1:], RESTART)), random)
+    world = _draw_small(seed, list(map(Phase, edges, edges[1:], RESTART, strict=False)), random)
     world.has_api_client = False
     return _with_handlers(world, random)
 

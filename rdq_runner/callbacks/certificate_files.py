@@ -73,7 +73,7 @@ def load(path: Path, key_path: Path, known: Certificate | None = None) -> Certif
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=chain_pem.decode())
         expires = _expiry(chain[0])
-    except (ssl.SSLError, ValueError, IndexError):
+    except ssl.SSLError, ValueError, IndexError:
         raise CertificateError(path, "has a damaged certificate") from None
     context = tls_context()
     try:

@@ -203,7 +203,7 @@ class Connection(ResponseHandler):
         """Leave the pool."""
         self._idle.forget(self)
         self.lost.set()
-        if self.writing_paused:  # or aiohttp 3.12 leaves an exception that nobody retrieves
+        if self.writing_paused:  # or an older aiohttp leaves an exception that nobody retrieves
             self.resume_writing()
         super().connection_lost(exc)
 
@@ -278,7 +278,7 @@ class Socket(socket.socket):
         self.is_behind = self.has_written = True
         try:
             written = write(*arguments)
-        except (BrokenPipeError, ConnectionResetError):
+        except BrokenPipeError, ConnectionResetError:
             return size
         self.is_behind = written < size
         return written

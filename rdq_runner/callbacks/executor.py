@@ -168,7 +168,7 @@ class Callbacks:
                 host = urlsplit(variables.url(endpoint.url, self._environment)).hostname or ""
                 addresses = await resolver.resolve(host, family=socket.AF_UNSPEC)
                 refusals = [self._destinations.refusal(host, one["host"]) for one in addresses]
-            except (OSError, ValueError, signatures.SecretError):
+            except OSError, ValueError, signatures.SecretError:
                 continue  # each attempt will record this as its failure
             if refusals and all(refusals):
                 entry = entry_for(host, addresses[0]["host"])

@@ -57,7 +57,7 @@ def tls_context(cafile: str | None = None) -> ssl.SSLContext:
     OpenSSL reads others from the variables SSL_CERT_FILE and SSL_CERT_DIR.
     """
     context = ssl.create_default_context(cafile=cafile)
-    # Python sets this since 3.13, and then refuses a CA that was made with openssl's defaults.
+    # Python sets this by default, and then refuses a CA that was made with openssl's defaults.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.set_alpn_protocols(["http/1.1"])
     context.sslobject_class = TlsConnection

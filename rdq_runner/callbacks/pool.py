@@ -8,7 +8,7 @@ import asyncio
 import sys
 import time
 from collections import OrderedDict
-from typing import Final, Generic, Protocol, TypeVar
+from typing import Final, Protocol
 
 from rdq_runner.callbacks.certificate_files import Certificate
 
@@ -52,10 +52,7 @@ class Pooled(Protocol):
         """Close it without waiting for the receiver."""
 
 
-C = TypeVar("C", bound=Pooled)
-
-
-class Pool(Generic[C]):
+class Pool[C: Pooled]:
     """The idle connections of one event loop. Times are those of `time.monotonic`.
 
     :param concurrency: how many requests may run at once. All of them may end at the same moment.

@@ -92,6 +92,6 @@ def _key(secret: str) -> bytes:
     try:
         # The reference library is less strict: it accepts any text as a key.
         key = base64.b64decode(encoded + "=" * (-len(encoded) % 4), validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return b""
     return key if encoded != secret and len(key) >= LEAST_KEY_BYTES else b""

@@ -10,7 +10,7 @@ import re
 import socket
 from collections.abc import Callable
 from http import HTTPStatus
-from typing import Final, TypeVar
+from typing import Final
 
 from aiohttp.abc import ResolveResult
 
@@ -20,8 +20,6 @@ from rdq_runner.callbacks.name_lookup import Resolver
 from rdq_runner.callbacks.proxy import Proxy
 from rdq_runner.callbacks.verdicts import Exchange, NotSent
 from rdq_runner.tasks.shortages import shortage
-
-S = TypeVar("S", bound=socket.socket)
 
 NEXT_ADDRESS_SECONDS: Final = 2.0
 """How long one address of the proxy may stay silent, if there is another one to try."""
@@ -76,7 +74,7 @@ async def addresses_of(proxy: Proxy, resolver: Resolver) -> list[ResolveResult]:
         raise NotSent("proxy", f"the proxy {proxy} cannot be resolved: {error}") from error
 
 
-async def open_tunnel(
+async def open_tunnel[S: socket.socket](
     proxy: Proxy, target: str, resolver: Resolver, new_socket: Callable[[int], S]
 ) -> S:
     """Return a socket whose next byte goes to the receiver.
@@ -117,7 +115,9 @@ def refusal(proxy: Proxy, target: str, status: int) -> str:
     return message
 
 
-async def _connect_to_any(addresses: list[ResolveResult], new_socket: Callable[[int], S]) -> S:
+async def _connect_to_any[S: socket.socket](
+    addresses: list[ResolveResult], new_socket: Callable[[int], S]
+) -> S:
     for address in addresses[:-1]:
         try:
             async with asyncio.timeout(NEXT_ADDRESS_SECONDS):
@@ -127,7 +127,7 @@ async def _connect_to_any(addresses: list[ResolveResult], new_socket: Callable[[
     return await _connect(new_socket(addresses[-1]["family"]), addresses[-1])
 
 
-async def _connect(fresh: S, address: ResolveResult) -> S:
+async def _connect[S: socket.socket](fresh: S, address: ResolveResult) -> S:
     try:
         fresh.setblocking(False)
         fresh.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

@@ -12,7 +12,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 import psycopg
 
@@ -31,10 +31,8 @@ _SERVER_ANSWER: Final = re.compile(r"\w:  ")
 # While the server shuts down or the database is closed, a connection that is open still works.
 _ADMITS_NOBODY: Final = re.compile("the database system is|not currently accepting connections")
 
-T = TypeVar("T")
 
-
-class Pool(Generic[T]):
+class Pool[T]:
     """The idle connections of one kind. Safe for threads.
 
     :param close: closes a connection from any thread, without waiting.
@@ -96,7 +94,7 @@ class Pools:
         """Whether any of them has a connection."""
         return any(self._pools)
 
-    def new(self, close: Callable[[T], object], most: float = math.inf) -> Pool[T]:
+    def new[T](self, close: Callable[[T], object], most: float = math.inf) -> Pool[T]:
         """Add a pool, and return it."""
         self._pools.append(pool := Pool(close, most))
         return pool

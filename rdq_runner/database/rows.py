@@ -3,12 +3,10 @@
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import cache, partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 from uuid import UUID
 
 from psycopg.rows import BaseRowFactory, RowMaker
-
-R = TypeVar("R", bound=NamedTuple)
 
 
 class Claim(NamedTuple):
@@ -71,7 +69,7 @@ class ReportResult(NamedTuple):
 
 
 @cache
-def tuple_of(kind: type[R]) -> BaseRowFactory[R]:
+def tuple_of[R: NamedTuple](kind: type[R]) -> BaseRowFactory[R]:
     """Return a psycopg row factory for a named tuple, which one query returns.
 
     :raises TypeError: when a result is read whose columns are not the fields, by name and order.

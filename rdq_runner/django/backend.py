@@ -141,7 +141,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         used = {task.queue_name for task in declared.values() if task.backend == self.alias}
         try:
             connection.ensure_connection()
-        except (Error, ImproperlyConfigured):  # the build of an image has no database
+        except Error, ImproperlyConfigured:  # the build of an image has no database
             return []
         warnings: list[checks.CheckMessage] = []
         for queue in sorted(self.queues or used):

@@ -195,7 +195,7 @@ class ChildProcesses:
             return handed_back(reason)
         try:
             child.wait_until_ready()
-        except (EOFError, OSError):
+        except EOFError, OSError:
             how, _ = _ending(self._remove(child, KILL_SECONDS))
             return self._not_started(f"a child process ended before the handler began: {how}")
 

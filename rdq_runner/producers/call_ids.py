@@ -50,7 +50,10 @@ class Calling:
 
 
 def new_id() -> UUID:
-    """Return a UUID of version 7, as the database makes them. Python has those only from 3.14."""
+    """Return a UUID of version 7, as the database makes them.
+
+    The fraction of the millisecond stands where `uuid.uuid7` has a counter.
+    """
     milliseconds, nanoseconds = divmod(time.time_ns(), 10**6)
     fraction = (nanoseconds << 12) // 10**6
     variant_and_chance = 0b10 << 62 | secrets.randbits(62)

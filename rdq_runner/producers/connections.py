@@ -18,7 +18,7 @@ from contextlib import (
     suppress,
 )
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import psycopg
 from psycopg.rows import tuple_row
@@ -40,7 +40,6 @@ from rdq_runner.producers.own_connection import OwnConnection
 from rdq_runner.producers.pool_backoff import end_backoff, end_backoff_async
 from rdq_runner.producers.statements import Rows, Statement
 
-S = TypeVar("S")
 Sender = Callable[[Any, Statement], Rows]
 AsyncSender = Callable[[Any, Statement], Awaitable[Rows]]
 
@@ -99,7 +98,7 @@ def is_source(connection: object) -> bool:
     return not is_known or is_instance(connection, *SESSION_MAKERS) or bool(database_of(connection))
 
 
-def _find(senders: Mapping[str, S], connection: object) -> S | None:
+def _find[S](senders: Mapping[str, S], connection: object) -> S | None:
     return next((found for path, found in senders.items() if is_instance(connection, path)), None)
 
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, replace
 from functools import wraps
 from traceback import walk_stack
-from typing import Any, ParamSpec, Protocol, Self, TypeVar, Unpack, overload
+from typing import Any, Protocol, Self, Unpack, overload
 from uuid import UUID
 
 from rdq_runner.producers import cancelled_calls
@@ -20,12 +20,8 @@ from rdq_runner.tasks.calls import not_run, unless_snooze
 from rdq_runner.tasks.outcomes import Failure
 from rdq_runner.tasks.task import Task
 
-P = ParamSpec("P")
-R = TypeVar("R")
-R_co = TypeVar("R_co", covariant=True)
 
-
-class GuardedFunction(Protocol[P, R_co]):
+class GuardedFunction[**P, R](Protocol):
     """What `Handlers.function` makes of a function.
 
     A call returns the function's result, or `Handed` if it has failed and is now a task. If that
@@ -44,7 +40,7 @@ class GuardedFunction(Protocol[P, R_co]):
     __qualname__: str
     __wrapped__: Callable[P, Any]
 
-    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R_co: ...
+    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R: ...
 
     def submit(self, connection: object, /, *args: P.args, **kwargs: P.kwargs) -> UUID:
         """Leave the call to a runner: submit it in the connection's transaction."""
@@ -66,12 +62,12 @@ class FunctionDecorator(Protocol):
     """Tells type checkers that a coroutine function gives its `Handed` when it is awaited."""
 
     @overload
-    def __call__(
+    def __call__[**P, R](
         self, function: Callable[P, Coroutine[Any, Any, R]], /
     ) -> GuardedFunction[P, Coroutine[Any, Any, R | Handed]]: ...
 
     @overload
-    def __call__(self, function: Callable[P, R], /) -> GuardedFunction[P, R | Handed]: ...
+    def __call__[**P, R](self, function: Callable[P, R], /) -> GuardedFunction[P, R | Handed]: ...
 
 
 @dataclass(frozen=True)

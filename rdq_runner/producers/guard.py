@@ -19,7 +19,7 @@ from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import wraps
-from typing import Any, Final, ParamSpec, TypeVar, Unpack, cast
+from typing import Any, Final, Unpack, cast
 
 from rdq_runner.producers.connections import async_sender, sender
 from rdq_runner.producers.guarded_work import GuardedWork, check_route
@@ -31,9 +31,6 @@ from rdq_runner.tasks.http_errors import with_responses
 from rdq_runner.tasks.outcomes import UNSENT, ErrorClass, Failure, describe, snooze_in, strictest
 from rdq_runner.text.logs import log
 from rdq_runner.text.storable import Json
-
-P = ParamSpec("P")
-R = TypeVar("R")
 
 LONGEST_PAUSE_SECONDS: Final = 2.0
 """The longest pause between two calls in the process. Longer waits belong in the database."""
@@ -128,7 +125,7 @@ async def guard_async(
             raise
 
 
-def guarded(
+def guarded[**P, R](
     connection: object,
     queue: str,
     handler: str,
@@ -208,7 +205,7 @@ def guarded(
     return decorate
 
 
-def guarded_async(
+def guarded_async[**P, R](
     connection: object,
     queue: str,
     handler: str,

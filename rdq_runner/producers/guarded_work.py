@@ -109,5 +109,5 @@ def _unless_running(ran_before: list[Task], ids: list[UUID]) -> UUID | None:
 def _is_same_payload(one: bytes, other: bytes) -> bool:
     try:
         return one == other or bool(json.loads(one) == json.loads(other))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False

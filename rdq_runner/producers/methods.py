@@ -4,19 +4,15 @@ import inspect
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, NoReturn, ParamSpec, Protocol, TypeVar, Unpack
+from typing import Any, NoReturn, Protocol, Unpack
 from uuid import UUID
 
 from rdq_runner.producers.submit import JSON, Submission, TaskOptions, with_unset
 from rdq_runner.tasks import payload_types
 from rdq_runner.tasks.calls import named_after
 
-P = ParamSpec("P")
-R_co = TypeVar("R_co", covariant=True)
-T_contra = TypeVar("T_contra", contravariant=True)
 
-
-class QueuedHandler(Protocol[P, R_co, T_contra]):
+class QueuedHandler[**P, R, T_contra](Protocol):
     """A function that was registered with a `queue`. It can still be called as before.
 
     A typed payload is plain JSON, so any language can submit it. Write decimals as strings there,
@@ -36,7 +32,7 @@ class QueuedHandler(Protocol[P, R_co, T_contra]):
     __name__: str
     __qualname__: str
 
-    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R_co: ...
+    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R: ...
 
     def submit(
         self,

@@ -21,7 +21,7 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import psycopg
 
@@ -29,8 +29,6 @@ from rdq_runner.producers.libraries import database_of, getter_key
 from rdq_runner.producers.outage_errors import is_outage, is_pool_timeout
 from rdq_runner.text.logs import LogThrottle, log
 from rdq_runner.tuning import DEFAULTS
-
-R = TypeVar("R")
 
 PATIENCE_SECONDS: Final = DEFAULTS.answer_seconds
 RENEWAL_SECONDS: Final = 60.0
@@ -160,7 +158,7 @@ class FailedCall:
         """False after PgBouncer has refused one, as it does in its statement mode."""
         return "statement pooling" not in f"{self._error} {self._error and self._error.__cause__}"
 
-    def store(self, source: object, commit: Callable[[], R]) -> R:
+    def store[R](self, source: object, commit: Callable[[], R]) -> R:
         """Call `commit` until it succeeds, or raise its last error."""
         key = self._turn_to(source)
         while True:
@@ -169,7 +167,7 @@ class FailedCall:
             with self._trying(source, key):
                 return commit()
 
-    async def store_async(self, source: object, commit: Callable[[], Awaitable[R]]) -> R:
+    async def store_async[R](self, source: object, commit: Callable[[], Awaitable[R]]) -> R:
         """Do the same as `store`, and go on waiting if the caller is cancelled."""
 
         async def keep_trying() -> R:
@@ -178,7 +176,7 @@ class FailedCall:
                     await asyncio.sleep(_pause() * max(1, len(_storing) / _CROWD))
                 with self._trying(source, key):
                     return await commit()
-                # On Python 3.11, a driver can swallow the cancel with which the event loop ends.
+                # A driver can swallow the cancel with which the event loop ends.
                 if self._is_unhurried and (task := asyncio.current_task()) and task.cancelling():
                     raise asyncio.CancelledError
 
@@ -282,7 +280,7 @@ def _pause() -> float:
     return PAUSE_SECONDS * random.uniform(0.5, 1.5)
 
 
-def in_background(storing: Coroutine[Any, Any, R]) -> asyncio.Task[R]:
+def in_background[R](storing: Coroutine[Any, Any, R]) -> asyncio.Task[R]:
     """Start a task that goes on if nobody waits for it."""
     task = asyncio.create_task(storing, name="rdq-store")
     _storing.add(task)
@@ -290,7 +288,7 @@ def in_background(storing: Coroutine[Any, Any, R]) -> asyncio.Task[R]:
     return task
 
 
-async def _shielded(storing: Coroutine[Any, Any, R]) -> R:
+async def _shielded[R](storing: Coroutine[Any, Any, R]) -> R:
     task = in_background(storing)
     try:
         await asyncio.wait([task])  # which, if it is cancelled, leaves the task alone

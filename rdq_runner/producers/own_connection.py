@@ -20,7 +20,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import psycopg
 from psycopg.pq import TransactionStatus
@@ -32,8 +32,6 @@ from rdq_runner.database.timers import Timer, Timers
 from rdq_runner.database.watchdog import PATIENCE_SECONDS, Connection, Watch
 from rdq_runner.producers.libraries import without_password
 from rdq_runner.producers.outages import FailedCall
-
-R = TypeVar("R")
 
 STUCK_SECONDS: Final = 1.0
 IDLE_SECONDS: Final = 60.0
@@ -79,11 +77,11 @@ class OwnConnection:
         own._dsn = dsn
         return own
 
-    def commit(self, work: Callable[[Connection], R], call: FailedCall | None = None) -> R:
+    def commit[R](self, work: Callable[[Connection], R], call: FailedCall | None = None) -> R:
         """Call `work` in a transaction of its own. A failed call limits the wait for that."""
         return self._commit(work, call, time.monotonic())
 
-    async def commit_async(
+    async def commit_async[R](
         self, work: Callable[[Connection], R], call: FailedCall | None = None
     ) -> R:
         """Do the same as `commit` in a thread, which goes on if the caller is cancelled."""
@@ -99,7 +97,7 @@ class OwnConnection:
                 connection.close()
                 self._threads = _new_threads()  # those of the old one end when it is collected
 
-    def _commit(
+    def _commit[R](
         self, work: Callable[[Connection], R], call: FailedCall | None, asked_at: float
     ) -> R:
         def seconds_left() -> float:
@@ -188,7 +186,7 @@ class OwnConnection:
 class LastingExecutor(ThreadPoolExecutor):
     """Executors end with the main thread, but its process may not. This one then calls directly."""
 
-    def submit(self, function: Callable[..., R], /, *args: Any, **kwargs: Any) -> Future[R]:
+    def submit[R](self, function: Callable[..., R], /, *args: Any, **kwargs: Any) -> Future[R]:
         """Return the future of a call."""
         try:
             return super().submit(function, *args, **kwargs)

@@ -498,7 +498,7 @@ def as_text(name: str, value: object) -> Any:
 def _headers(headers: Mapping[str, Name]) -> dict[str, str]:
     try:
         given = dict(headers)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise TypeError(f"headers is of type {type(headers).__name__}; give a dict") from None
     return {name: as_text(f"headers[{name!r}]", value) for name, value in given.items()}
 

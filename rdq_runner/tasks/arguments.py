@@ -1,13 +1,23 @@
 """The arguments of a call as a JSON object by their names, which a filter or a patch can use."""
 
 import inspect
-import sys
+from annotationlib import Format
 from collections import abc
 from collections.abc import Callable, Collection, Iterator, Sequence
 from importlib.util import find_spec
 from inspect import BoundArguments, Parameter, Signature
 from types import GenericAlias, SimpleNamespace
-from typing import Any, Final, NewType, Required, cast, get_args, get_origin, get_type_hints
+from typing import (
+    Any,
+    Final,
+    NewType,
+    Required,
+    TypedDict,
+    cast,
+    get_args,
+    get_origin,
+    get_type_hints,
+)
 
 from rdq_runner.tasks import payload_types
 from rdq_runner.tasks.deploys import may_be_newer, unknown_to_this_code
@@ -30,11 +40,7 @@ _INNER: Final = ("schema", "lax_schema", "items_schema", "values_schema", "argum
 
 def signature_of(function: Callable[..., object]) -> Signature:
     """Return a signature, even if its annotations name what exists only for type checkers."""
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format
-
-        return inspect.signature(function, annotation_format=Format.FORWARDREF)
-    return inspect.signature(function)
+    return inspect.signature(function, annotation_format=Format.FORWARDREF)
 
 
 def check_fit(task: Task, unknown: Collection[str], problems: Sequence[str] = ()) -> None:
@@ -119,9 +125,7 @@ class TypedArguments:
 
 
 def _object_type(name: str, fields: dict[str, Any]) -> Any:
-    # Unlike a model, a TypedDict reserves no names. Before Python 3.12, Pydantic needs this one.
-    from typing_extensions import TypedDict
-
+    # Unlike a model, a TypedDict reserves no names.
     # Pydantic 2.10 writes bytes by the adapter's configuration, and refuses one for a TypedDict.
     kind = cast(Any, NewType)(name, cast(Any, TypedDict)(name, fields, total=False))
     kind.adapter_config = _JSON_FORMS

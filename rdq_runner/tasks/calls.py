@@ -10,14 +10,12 @@ from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial, update_wrapper
 from types import CoroutineType
-from typing import TypeVar, cast
+from typing import cast
 
 from rdq_runner.tasks.outcomes import Snooze
 from rdq_runner.tasks.running import Running
 from rdq_runner.tasks.task import Task
 from rdq_runner.text.logs import log
-
-T = TypeVar("T")
 
 # How many forks have led to this process. Asking for its id would be two system calls an attempt.
 _forks = 0
@@ -79,7 +77,7 @@ async def call_async(function: Callable[..., object], task: Task, *arguments: ob
         raise not_run(answer)
 
 
-def unless_snooze(answer: T) -> T:
+def unless_snooze[T](answer: T) -> T:
     """Pass on what a function has returned, but raise a `Snooze`, since its work is not done."""
     if issubclass(type(answer), Snooze):  # isinstance would evaluate lazy objects
         raise cast(Snooze, answer)

@@ -35,7 +35,7 @@ class Event:
             shape = _SHAPES.get(body["kind"], Event)
             names = {field.name for field in fields(shape)} & body.keys()
             event = shape(**{n: _READERS[n](body[n]) if n in _READERS else body[n] for n in names})
-        except (AttributeError, KeyError, TypeError, ValueError):
+        except AttributeError, KeyError, TypeError, ValueError:
             # The error may quote the payload.
             raise MalformedPayload("the payload is not an event") from None
         if not isinstance(event, cls):

@@ -18,15 +18,13 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from decimal import Decimal
 from types import MappingProxyType
-from typing import Any, Final, Literal, TypeVar, TypeVarTuple, cast
+from typing import Any, Final, Literal, cast
 from urllib.error import URLError
 
 from rdq_runner.tasks import connect_errors, hints, raised, waits
 from rdq_runner.text import storable, tracebacks
 from rdq_runner.text.storable import Json
 
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 ErrorClass = Literal["TRANSIENT", "PERMANENT", "AMBIGUOUS"]
 
 TIMED_OUT: Final = "rdq_runner.TimedOut"
@@ -496,7 +494,7 @@ def _nearest(kind: type[BaseException], *mappings: Classes) -> ErrorClass | None
     return None
 
 
-def _or(otherwise: T, read: Callable[[*Ts], T], *arguments: *Ts) -> T:
+def _or[T, *Ts](otherwise: T, read: Callable[[*Ts], T], *arguments: *Ts) -> T:
     # `read` runs the exception's own code, which may raise anything.
     try:
         return read(*arguments)
@@ -514,7 +512,7 @@ def type_name(kind: type) -> str:
     return storable.text(name, _TYPE_BYTES)
 
 
-def _each(read: Callable[[HandlerError], T | None], own: Sequence[HandlerError]) -> Iterator[T]:
+def _each[T](read: Callable[[HandlerError], T | None], own: Sequence[HandlerError]) -> Iterator[T]:
     """Yield a value of each exception that has one."""
     for error in own:
         found = _or(None, read, error)

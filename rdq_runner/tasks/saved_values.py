@@ -110,7 +110,7 @@ def as_json(value: object, what: str = "checkpoint") -> str:
         problem = _too_large(text) or _unstorable(value)
     except TypeError as error:  # it names only a type
         problem = f"is not JSON: {error}"
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         problem = "is not JSON: it has NaN, an infinite or huge number, or nesting without end"
     if problem:
         raise CheckpointRefused(f"the {what} {problem}")

@@ -86,7 +86,7 @@ def _entries(header: str) -> list[tuple[str, int, int, set[int]]]:
     try:
         entries = json.loads(zlib.decompress(b64decode(header))).items()
         return [(key, count, int(bits, 16), {*sums}) for key, (count, bits, sums) in entries]
-    except (AttributeError, TypeError, ValueError, zlib.error):
+    except AttributeError, TypeError, ValueError, zlib.error:
         raise MalformedPayload(f"the header {HEADER} is damaged; redrive without it") from None
 
 

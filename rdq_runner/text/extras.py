@@ -30,7 +30,7 @@ def install_command(extra: str) -> str:
         if vcs := origin.get("vcs_info"):
             source = source.replace("file:///", "file://localhost/")  # older pips need a host
             source = f"{vcs['vcs']}+{source}@{vcs['commit_id']}"  # a branch may have moved on
-    except (metadata.PackageNotFoundError, ValueError, LookupError, TypeError, AttributeError):
+    except metadata.PackageNotFoundError, ValueError, LookupError, TypeError, AttributeError:
         return f"pip install 'SOURCE[{extra}]', where SOURCE is the path of rdq's wheel or checkout"
     fragment = f"#subdirectory={folder}" if folder else ""
     return f"pip install {quote(f'{_NAME}[{extra}] @ {source}{fragment}')}"

@@ -127,7 +127,7 @@ class LogWriter:
         try:
             try:
                 descriptor = self._stream.fileno()
-            except (AttributeError, OSError, ValueError):
+            except AttributeError, OSError, ValueError:
                 self._stream.write(text)
                 self._stream.flush()
                 return True
@@ -137,7 +137,7 @@ class LogWriter:
                 rest = rest[_write(descriptor, rest) :]
                 self._stuck = False
                 self._cut = bool(rest)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return False
         return True
 

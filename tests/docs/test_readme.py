@@ -99,7 +99,7 @@ def test_its_speeds_are_those_of_the_benchmarks():
         return [int(rate) for rate in re.findall(r"\d+", row[1])]
 
     [names] = re.findall(r"five Python queues that were measured: (.*?)\.", TEXT)
-    best = map(max, *map(rates, re.split(", | and ", names)))
+    best = map(max, *map(rates, re.split(", | and ", names)), strict=True)
     leads = [f"{ours / theirs:.2g}" for ours, theirs in zip(rates("rdq"), best, strict=True)]
     assert re.findall(r"\*\*([\d.]+)\*\*\stimes", TEXT) == leads
     for loss in re.findall(r"\*\*(0\.\d+)\*\*", TEXT):

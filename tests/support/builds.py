@@ -5,14 +5,12 @@ import os
 import pickle
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar, cast
+from typing import cast
 
 import pytest
 
-Built = TypeVar("Built")
 
-
-def once(folders: pytest.TempPathFactory, build: Callable[[Path], Built]) -> Built:
+def once[Built](folders: pytest.TempPathFactory, build: Callable[[Path], Built]) -> Built:
     """Call `build` with an empty folder once in a run, and give each of its workers the result."""
     base = folders.getbasetemp()
     shared = base.parent if "PYTEST_XDIST_WORKER" in os.environ else base

@@ -54,13 +54,15 @@ def copy_environment(original: Path, folder: Path) -> None:
 def downloaded(folders: pytest.TempPathFactory) -> dict[str, str]:
     """Return variables with which pip finds the DOWNLOADS for our own Python in a folder.
 
-    Reading the index takes half of an install, so it is done once in a run.
+    Reading the index takes half of an install, so it is done once in a run. So is building a
+    package that has no wheel for this Python.
     """
 
     def wheels(folder: Path) -> Path:
         new_environment(Path(sys.executable), venv := folders.mktemp("venv"), folders)
-        command = [venv / "bin/pip", "download", "--quiet", "--dest", folder, *DOWNLOADS]
+        command = [venv / "bin/pip", "wheel", "--quiet", "--wheel-dir", folder, *DOWNLOADS]
         subprocess.run(command, cwd=ROOT, env=os.environ | {"PIP_COMPILE": "false"}, check=True)
+        next(folder.glob("rdq_runner-*.whl")).unlink()
         return folder
 
     return {"PIP_NO_INDEX": "true", "PIP_FIND_LINKS": once(folders, wheels).as_uri()}

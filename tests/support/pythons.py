@@ -1,11 +1,13 @@
-"""Every Python that rdq supports, as `make test-tools` installs them."""
+"""The Pythons of rdq and of its earlier releases, as `make test-tools` installs them."""
 
 import re
 from pathlib import Path
 
 from tests.support.commands import ROOT
 
-VERSIONS = re.findall(r"(?m)^PYTHONS := (.+)", (ROOT / "Makefile").read_text())[0].split()
+_VARIABLES = dict(re.findall(r"(?m)^(\w+) := (.+)", (ROOT / "Makefile").read_text()))
+VERSIONS = _VARIABLES["PYTHONS"].split()
+OF_RELEASES = _VARIABLES["RELEASES_PYTHON"]
 
 
 def python(version: str) -> Path:

@@ -38,7 +38,7 @@ class Line:
             head = await reader.readuntil(b"\r\n\r\n")
             size = int(head.partition(b"content-length:")[2].partition(b"\r")[0])
             return int(head.split()[1]), json.loads(await reader.readexactly(size))
-        except (OSError, EOFError):
+        except OSError, EOFError:
             self.close()
             return 0, None
 

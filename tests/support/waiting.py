@@ -3,11 +3,8 @@
 import os
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 from rdq_runner.tuning import DEFAULTS
-
-Result = TypeVar("Result")
 
 LONGEST_SECONDS = 30.0
 """For what comes at once, or never: a busy machine takes this long to start a process."""
@@ -38,7 +35,7 @@ $$
 """For a test of load: on a busy machine, a session may stall for seconds while it holds a lock."""
 
 
-def wait_until(predicate: Callable[[], Result], seconds: float = LONGEST_SECONDS) -> Result:
+def wait_until[Result](predicate: Callable[[], Result], seconds: float = LONGEST_SECONDS) -> Result:
     """Ask until the answer is true, and return it.
 
     :raises AssertionError: it was not true within the seconds.

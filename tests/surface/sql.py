@@ -142,7 +142,7 @@ def _reaches(db, function, arguments):
             db.execute(f"create temporary view caller as select from {call}")
             return db.execute(query, [function.oid]).rowcount > before
     # No view can call a procedure, so any overload of one counts as a break.
-    except (psycopg.errors.AmbiguousFunction, psycopg.errors.WrongObjectType):
+    except psycopg.errors.AmbiguousFunction, psycopg.errors.WrongObjectType:
         return False
 
 

@@ -57,10 +57,10 @@ def table(columns: Sequence[str], rows: Sequence[Sequence[object]]) -> str:
     ]
     widths = [max(map(len, column)) for column in zip(columns, *texts, strict=True)]
     lines = [
-        " | ".join(map(str.center, columns, widths)),
+        " | ".join(map(str.center, columns, widths, strict=True)),
         "-+-".join("-" * width for width in widths),
         *(
-            " | ".join(map(_aligned, row, line, widths))
+            " | ".join(map(_aligned, row, line, widths, strict=True))
             for row, line in zip(rows, texts, strict=True)
         ),
         f"({len(rows)} row{'' if len(rows) == 1 else 's'})",

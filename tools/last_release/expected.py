@@ -72,6 +72,10 @@ ADAPTED: Final[dict[str, str]] = {
     "select rdq.create_queue('spent',": (
         """select rdq.create_queue('slow', '{"backoff_base": "6h"}'), rdq.create_queue('spent',"""
     ),
+    # Inventory: the list of Pythons begins with 3.14, as the changelog says.
+    "pythons.VERSIONS)": "pythons.VERSIONS[-1:])",
+    # Private: the reader of the SDK's names uses the TypeScript of the linters.
+    "shutil.copy(folder / name, project)": 'shutil.copy(folder / "lint" / name, project)',
     # Wording.
     'said.count("need not redrive")': 'said.count("tries each task")',
     "A redrive now would fail again": "A redrive now would probably fail again",

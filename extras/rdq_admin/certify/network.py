@@ -146,5 +146,5 @@ class Site(_Server):
         try:
             _method, path, *_ = (await reader.readuntil(b"\r\n\r\n")).decode().split()
             self.runs[UUID(path.removeprefix("/"))].append(Run(client))
-        except (OSError, EOFError, ValueError, asyncio.LimitOverrunError):
+        except OSError, EOFError, ValueError, asyncio.LimitOverrunError:
             client.close()

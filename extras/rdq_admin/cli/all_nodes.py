@@ -3,14 +3,14 @@
 import re
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import Final
+from typing import Any, Final
 
 import click
 import psycopg
 from click.core import ParameterSource
 
 from rdq_admin.cli.caller import is_inherited_by_test
-from rdq_admin.cli.configuration.options import F, checked_dsn, option
+from rdq_admin.cli.configuration.options import checked_dsn, option
 from rdq_admin.cli.exits import CommandError, Exit, refusal
 from rdq_admin.cluster.nodes import Node, NodesError, listed
 from rdq_runner.text.terminal import visible
@@ -49,7 +49,7 @@ node_option = option(
 )
 
 
-def all_nodes_options(command: F) -> F:
+def all_nodes_options[F: Callable[..., Any]](command: F) -> F:
     """Add ``--all-nodes`` and ``--node``, whose values are for `chosen`."""
     text = "Work on every node of a cluster."
     flag = option(

@@ -178,7 +178,7 @@ def option_group(
         decorated: Action = call
         for add in reversed(options):
             decorated = add(decorated)
-        # Not "for name": from Python 3.12 on, that would unbind the name that call() reads.
+        # Not "for name": that would unbind the name that call() reads.
         names = [key for key in _parameters(decorated) if key not in others]
         return decorated
 

@@ -31,7 +31,7 @@ from rdq_runner.handlers import Handlers, HandlersError, load
 from rdq_runner.text import logs
 
 COLLECTOR_THRESHOLD: Final = 5_000
-"""How many new objects start the garbage collector; the default of Python 3.11 is 700.
+"""How many new objects start the garbage collector; Python's default is 2,000.
 
 A batch of attempts creates a few thousand objects, and reference counting frees all of them. The
 higher threshold and gc.freeze() save a tenth of a runner's CPU time.

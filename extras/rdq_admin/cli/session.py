@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import click
 import psycopg
@@ -23,8 +23,6 @@ from rdq_runner.database import conninfo
 from rdq_runner.database.functions import Functions
 from rdq_runner.database.version import SchemaError, check_schema
 from rdq_runner.text.terminal import visible
-
-T = TypeVar("T")
 
 Row = dict[str, Any]
 Connect = Callable[[], psycopg.Connection[Any]]
@@ -159,7 +157,7 @@ class CommandSession:
             self._connection.execute(self._settings.text, self._settings.arguments)
             yield
 
-    def retry_outages(
+    def retry_outages[T](
         self,
         query: Callable[["CommandSession"], T],
         interval_seconds: float,

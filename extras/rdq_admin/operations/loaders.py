@@ -20,7 +20,7 @@ class _Timestamps(TimestamptzBinaryLoader):
     def load(self, data: Any) -> datetime:
         try:
             return super().load(data).astimezone(UTC)
-        except (psycopg.DataError, OverflowError):
+        except psycopg.DataError, OverflowError:
             edge = datetime.min if bytes(data)[0] & 0x80 else datetime.max
             return edge.replace(tzinfo=UTC)
 
@@ -31,5 +31,5 @@ class _Intervals(IntervalBinaryLoader):
     def load(self, data: Any) -> timedelta:
         try:
             return super().load(data)
-        except (psycopg.DataError, OverflowError):
+        except psycopg.DataError, OverflowError:
             return timedelta.max

@@ -84,7 +84,7 @@ class _Simple(_Type):
     def _changed(self, value: Any, old: _Old | None, path: str) -> Any:
         try:
             return self._form.take(value)
-        except (ArithmeticError, LookupError, TypeError, ValueError):
+        except ArithmeticError, LookupError, TypeError, ValueError:
             raise Misfit(path, f"must be {self._form.words}") from None
 
 
@@ -113,7 +113,7 @@ class _Array(_Type):
     def _changed(self, value: Any, old: _Old | None, path: str) -> list[Any]:
         if not isinstance(value, list):
             raise Misfit(path, "must be an array")
-        olds = [*map(_Old, old.json, old.datum)] if old else []
+        olds = [*map(_Old, old.json, old.datum, strict=False)] if old else []
         partners = [n if n < len(olds) and olds[n].json == v else None for n, v in enumerate(value)]
         # An element that has only moved keeps what its JSON does not show, such as its branch.
         moved: dict[str, list[int]] = {}

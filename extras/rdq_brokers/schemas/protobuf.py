@@ -141,7 +141,7 @@ class Protobuf:
                 preserving_proto_field_name=True,
                 descriptor_pool=self._pool,
             )
-        except (json_format.SerializeToJsonError, ValueError):
+        except json_format.SerializeToJsonError, ValueError:
             raise Undecodable("a value has no form in JSON, such as a time after 9999") from None
         if self._has_decimals and not _has_own_form(message.DESCRIPTOR):
             return _converted(message.DESCRIPTOR, document, _show)
@@ -192,7 +192,7 @@ class Protobuf:
         try:
             document = _converted(message.DESCRIPTOR, {field.name: value}, _take)
             json_format.ParseDict(document, message, descriptor_pool=self._pool)
-        except (json_format.ParseError, ArithmeticError, TypeError, ValueError):
+        except json_format.ParseError, ArithmeticError, TypeError, ValueError:
             raise Misfit(path, f"must be {_in_words(field)}") from None
 
     def _has_unknown(self, message: Any) -> bool:
@@ -309,7 +309,7 @@ def _show_decimal(parts: Any) -> str:
     if abs(parts["scale"]) > _MOST_SCALE:
         raise Undecodable(f"a decimal has a scale beyond {_MOST_SCALE}")
     number = int.from_bytes(base64.b64decode(parts["value"]), signed=True)
-    return f"{Decimal(f'''{number}e{-parts['scale']}'''):f}"
+    return f"{Decimal(f'''{number}e{-parts["scale"]}'''):f}"
 
 
 def _take_decimal(value: Any) -> dict[str, Any]:

@@ -80,7 +80,7 @@ class Records:
             if schema.is_encrypted:
                 raise DoesNotFit(f"schema {frame.schema} encrypts fields, which rdq cannot do")
             return body[:start] + codec.encode(edited, body[start:])
-        except (DoesNotFit, RegistryDown):
+        except DoesNotFit, RegistryDown:
             raise
         except Exception as error:
             # Only our own errors are sure to quote no value.
@@ -113,7 +113,7 @@ class Records:
         try:
             schema, codec, start = self._codec(frame, data)
             json = codec.decode(data[start:])
-        except (Undecodable, RegistryDown):
+        except Undecodable, RegistryDown:
             raise
         except Exception:  # the libraries raise all sorts, and quote the bytes
             raise Undecodable(f"its bytes are no record of schema {frame.schema}") from None

@@ -130,7 +130,7 @@ class Registry:
     ) -> tuple[int, dict[str, Any]]:
         try:
             status, body = self._exchange(path, parameters or {})
-        except (httpx.TimeoutException, TimeoutError):
+        except httpx.TimeoutException, TimeoutError:
             raise RegistryDown(f"has not answered within {TIMEOUT:.0f} seconds") from None
         except (httpx.HTTPError, httpx.InvalidURL, OSError, ValueError) as error:
             self.close()  # the next client reads the certificates again

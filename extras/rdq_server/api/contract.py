@@ -5,7 +5,7 @@ from contextlib import closing
 from dataclasses import dataclass
 from datetime import datetime
 from functools import cache
-from typing import Any, Final, TypeVar, get_type_hints
+from typing import Any, Final, get_type_hints
 from urllib.parse import parse_qsl
 
 import msgspec
@@ -22,7 +22,6 @@ from rdq_server.core.shapes import Input
 from rdq_server.http.service import Service
 
 Handler = Callable[..., Awaitable[Any]]
-H = TypeVar("H", bound=Handler)
 
 
 @dataclass(frozen=True)
@@ -44,7 +43,7 @@ class Operation:
 OPERATIONS: Final[list[Operation]] = []
 
 
-def route(
+def route[H: Handler](
     method: str,
     path: str,
     answers: Mapping[int, Any],

@@ -9,7 +9,6 @@ from starlette.responses import Response
 
 from rdq_server.api.calls import Call
 from rdq_server.core import exact_json
-from rdq_server.core.shapes import S
 from rdq_server.http.problems import Problem
 from rdq_server.http.streams import EVENTS, Chunks, changes, event
 
@@ -21,8 +20,8 @@ class Event(Struct):
     data: str
 
 
-async def progress(
-    call: Call, looks: AsyncGenerator[S, None], has_ended: Callable[[S], bool]
+async def progress[S: Struct](
+    call: Call, looks: AsyncGenerator[S], has_ended: Callable[[S], bool]
 ) -> Response:
     """Answer with an event for each look that differs from the last, until the end."""
 

@@ -7,12 +7,12 @@ same key. Older servers took the quotes for a part of it, and what they have sto
 import re
 from typing import Final
 
-from msgspec import field, structs
+from msgspec import Struct, field, structs
 
 from rdq_admin.operations import statements
 from rdq_server.api.calls import Call
 from rdq_server.api.encoding import invalid
-from rdq_server.core.shapes import Input, S, ShortText
+from rdq_server.core.shapes import Input, ShortText
 
 # A string of RFC 9651, 3.3.3. Parameters may follow, and none is defined.
 _STRING: Final = re.compile(r'"((?:[ !#-\[\]-~]|\\["\\])+)"(?:; *[a-z*].*)?')
@@ -32,7 +32,7 @@ def key(sent: str) -> str:
     return sent if _STRING.fullmatch(content) else content  # or it would pass for an older key
 
 
-async def keyed(call: Call, body: S, headers: RequestKey) -> S:
+async def keyed[S: Struct](call: Call, body: S, headers: RequestKey) -> S:
     """Return the body that starts a run, with the header as its `request_id`."""
     sent, own = headers.key, structs.asdict(body)["request_id"]
     if sent and not own:

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Generic
+from typing import Any
 from urllib.parse import urlencode
 
 from msgspec import Struct
@@ -12,10 +12,10 @@ from rdq_admin.operations.statements import Statement
 from rdq_server.api.calls import Call
 from rdq_server.api.encoding import JSON, NDJSON, answer, lines
 from rdq_server.core.database import Row
-from rdq_server.core.shapes import Listing, S, shaped
+from rdq_server.core.shapes import Listing, shaped
 
 
-class Page(Struct, Generic[S]):
+class Page[S: Struct](Struct):
     """For the next page, repeat the request with `next` as `after`, or follow the header `Link`.
 
     Where a route offers NDJSON, `Accept: application/x-ndjson` gets all pages, an item on each
@@ -26,7 +26,7 @@ class Page(Struct, Generic[S]):
     next: str | None
 
 
-class Top(Struct, Generic[S]):
+class Top[S: Struct](Struct):
     """The first items of a list that has no pages. If it is `cut`, narrow the filter."""
 
     items: list[S]
@@ -39,7 +39,7 @@ def paged(page: Any) -> dict[int, Any]:
     return {200: {JSON: page, NDJSON: bytes}}
 
 
-async def listing(call: Call, listed: Listing[S], query: Any) -> Response:
+async def listing[S: Struct](call: Call, listed: Listing[S], query: Any) -> Response:
     """Answer with the page that the query's `max_rows` and `after` name, or with all pages."""
     if _wants_lines(call):
         streams = call.service.streams
@@ -50,17 +50,19 @@ async def listing(call: Call, listed: Listing[S], query: Any) -> Response:
     return linked(call, Page(*await call.page(listed, query.max_rows, query.after)))
 
 
-def whole(shape: type[S], rows: list[Row]) -> Page[S]:
+def whole[S: Struct](shape: type[S], rows: list[Row]) -> Page[S]:
     """Return a list that is short enough for one page."""
     return Page([shaped(shape, row) for row in rows], None)
 
 
-async def top(call: Call, shape: type[S], most: int, read: Callable[..., Statement]) -> Top[S]:
+async def top[S: Struct](
+    call: Call, shape: type[S], most: int, read: Callable[..., Statement]
+) -> Top[S]:
     """Return the first rows of `read(max_rows)`."""
     return Top(*await call.top(shape, most, read))
 
 
-def linked(call: Call, page: Page[S]) -> Response:
+def linked[S: Struct](call: Call, page: Page[S]) -> Response:
     """Answer with a page, and a link to the next (RFC 8288)."""
     if page.next is None:
         return answer(page)

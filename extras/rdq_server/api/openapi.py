@@ -18,7 +18,7 @@ Object = dict[str, Any]
 Describe = Callable[[Any], Object]
 
 _HEADERS = {"201": "Location", "202": "Location", "429": "Retry-After", "503": "Retry-After"}
-# Python 3.13 has renamed these, and the document must not depend on the version.
+# The released names. Python has those of RFC 9110.
 _PHRASES = {413: "Request Entity Too Large", 422: "Unprocessable Entity"}
 
 

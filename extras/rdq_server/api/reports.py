@@ -1,6 +1,5 @@
 """The routes with which a worker renews its leases, and says how its attempts ended."""
 
-from typing import TypeVar
 from uuid import UUID
 
 from msgspec import Struct, field
@@ -19,8 +18,6 @@ from rdq_server.core.reports import (
     unless_stale,
 )
 from rdq_server.core.shapes import Input, Seconds, Text
-
-T = TypeVar("T")
 
 
 class Completion(Input):
@@ -131,7 +128,7 @@ async def heartbeat(call: Call, body: reports.Heartbeats) -> AllRenewed:
     return AllRenewed(await reports.heartbeat(call, body))
 
 
-def _either(name: str, value: T | None, other: T | None) -> T | None:
+def _either[T](name: str, value: T | None, other: T | None) -> T | None:
     if value is not None and other is not None:
         raise invalid(f"give either {name} or error_{name}, not both")
     return other if value is None else value

@@ -66,4 +66,4 @@ def _without_common_ends(old: list[str], new: list[str]) -> tuple[list[str], ...
 
 
 def _common(old: Sequence[str], new: Sequence[str]) -> int:
-    return sum(takewhile(bool, map(str.__eq__, old, new)))
+    return sum(takewhile(bool, map(str.__eq__, old, new, strict=False)))

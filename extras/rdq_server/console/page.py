@@ -7,7 +7,7 @@ A page is a function from a `Page` to a `View`. An action is one that calls `Pag
 from collections.abc import Awaitable, Callable, Iterable
 from datetime import UTC, datetime, timedelta
 from fnmatch import fnmatchcase
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import quote, unquote, urlencode
 from uuid import UUID, uuid4
 
@@ -27,8 +27,6 @@ from rdq_server.core.errors import Error, Unauthenticated
 from rdq_server.http.problems import Problem
 from rdq_server.http.service import Service
 from rdq_server.signin import SignIn, origins
-
-Value = TypeVar("Value")
 
 ROWS: Final = 50
 MESSAGE_COOKIE: Final = "rdq-message"
@@ -107,7 +105,7 @@ class Page:
         """Return a value of the path, the form or the query. An empty one is None."""
         return self.request.path_params.get(name, self.form.get(name, self.query.get(name))) or None
 
-    def parse(self, name: str, kind: Callable[[str], Value]) -> Value | None:
+    def parse[Value](self, name: str, kind: Callable[[str], Value]) -> Value | None:
         """Return a value as `int`, `whole_id`, `page.moment` or the like, or raise a 400."""
         try:
             return kind(given.strip()) if (given := self.get(name)) else None
@@ -270,7 +268,7 @@ def paged(rows: list[Row], key: str = "page", size: int = ROWS) -> Row:
     return {"rows": rows[:size], "after": rows[size - 1][key] if rows[size:] else None}
 
 
-async def unless_slow(reading: Awaitable[Value]) -> Value | None:
+async def unless_slow[Value](reading: Awaitable[Value]) -> Value | None:
     """Return what a page can do without, or None if reading it runs into the timeout."""
     try:
         return await reading

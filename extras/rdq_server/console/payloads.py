@@ -38,7 +38,7 @@ def indented(payload: bytes) -> str | None:
     """Return JSON with one value on each line, or None if it is not JSON."""
     try:
         flat = msgspec.json.format(payload, indent=0).decode()
-    except (ValueError, msgspec.DecodeError, RecursionError):
+    except ValueError, msgspec.DecodeError, RecursionError:
         return None
     levels = accumulate(_LEVELS.get(sign, 0) for sign in re.sub(_STRING, "", flat))
     # The indentation of a deeply nested document would be a thousand times its size.

@@ -12,7 +12,7 @@ import msgspec
 from starlette.responses import HTMLResponse, Response
 
 from rdq_server.console.assets import TEMPLATES
-from rdq_server.console.page import MESSAGE_COOKIE, Handler, Page, Value, View
+from rdq_server.console.page import MESSAGE_COOKIE, Handler, Page, View
 from rdq_server.core.errors import Error
 from rdq_server.http.problems import Problem, explained
 from rdq_server.http.streams import EVENTS, Chunks, Stream
@@ -41,7 +41,7 @@ _TITLES: Final = {
 }
 
 
-async def aside(work: Callable[[], Value]) -> Value:
+async def aside[Value](work: Callable[[], Value]) -> Value:
     """Work on text outside of the event loop, which also serves claims. It can take seconds."""
     return await asyncio.wrap_future(_THREAD.submit(work))
 

@@ -98,7 +98,7 @@ def utc(moment: datetime | str) -> str:
     if isinstance(moment, str):
         try:
             return utc(datetime.fromisoformat(moment))
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             return moment
     return f"{moment.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
 

@@ -2,16 +2,15 @@
 
 from collections.abc import Awaitable, Callable
 from functools import cached_property
-from typing import TypeVar
+
+from msgspec import Struct
 
 from rdq_admin.operations import statements
 from rdq_admin.operations.statements import Statement
 from rdq_server.core import errors
 from rdq_server.core.database import Row, Token
 from rdq_server.core.runtime import Runtime
-from rdq_server.core.shapes import Listing, S, shaped
-
-Result = TypeVar("Result")
+from rdq_server.core.shapes import Listing, shaped
 
 
 class Client:
@@ -39,7 +38,7 @@ class Client:
         """Check the token and run statements, in one transaction. Return the rows of each."""
         return await self.checked_by(self.database.run(self.token, *batch))
 
-    async def checked_by(self, transaction: Awaitable[Result]) -> Result:
+    async def checked_by[Result](self, transaction: Awaitable[Result]) -> Result:
         """Await a transaction that runs with this token, so that `verify` need not ask again."""
         try:
             results = await transaction
@@ -75,7 +74,7 @@ class Client:
                 raise errors.NotFound(detail, self.queues_hint, code="RD001") from None
             raise
 
-    async def page(
+    async def page[S: Struct](
         self, listing: Listing[S], max_rows: int, after: object
     ) -> tuple[list[S], str | None]:
         """Return a page of a list, and if more follow, the `after` of the next."""
@@ -83,7 +82,7 @@ class Client:
         items = [shaped(listing.shape, row) for row in rows[:max_rows]]
         return items, str(rows[-2][listing.key]) if len(rows) > max_rows else None
 
-    async def top(
+    async def top[S: Struct](
         self, shape: type[S], most: int, read: Callable[..., Statement]
     ) -> tuple[list[S], bool]:
         """Return the first rows of `read(max_rows)`, and whether there are more."""

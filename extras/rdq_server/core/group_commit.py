@@ -7,14 +7,11 @@ others to arrive: a batch has what one turn of the event loop brings, so it grow
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from rdq_server.core import errors
 
 MOST_ITEMS: Final = 100
-
-Item = TypeVar("Item")
-Result = TypeVar("Result")
 
 
 @dataclass
@@ -31,7 +28,7 @@ class GroupCommit:
     def __init__(self) -> None:
         self._open: dict[Hashable, _Batch] = {}
 
-    async def join(
+    async def join[Item, Result](
         self, key: Hashable, item: Item, run: Callable[[list[Item]], Awaitable[Sequence[Result]]]
     ) -> Result:
         """Return the result for `item`. The first request with a key calls its `run` for all."""

@@ -47,7 +47,7 @@ async def is_readable(text: bytes, most_levels: int) -> bool:
                 return False
             level = levels[-1]
             msgspec.json.decode(b"[%b]" % b",".join(piece.translate(_SPACES).split()))
-    except (ValueError, msgspec.DecodeError, RecursionError):
+    except ValueError, msgspec.DecodeError, RecursionError:
         return False
     return True
 

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable
 from typing import Annotated, Any, Final, Literal, cast
 from uuid import UUID
 
-from msgspec import UNSET, Meta, Raw, UnsetType, defstruct, json
+from msgspec import UNSET, Meta, Raw, Struct, UnsetType, defstruct, json
 
 from rdq_admin.operations.filter_keys import FILTERS
 from rdq_admin.operations.limits import LEAST_PER_SECOND, MOST_PER_SECOND
@@ -12,7 +12,7 @@ from rdq_admin.operations.parameters import Kind, Parameter
 from rdq_admin.operations.parsing.patches import read_patch
 from rdq_admin.operations.runs import OPTIONS
 from rdq_server.core import errors, exact_json
-from rdq_server.core.shapes import Count, Input, Name, S, ShortText, Text, Time, interval
+from rdq_server.core.shapes import Count, Input, Name, ShortText, Text, Time, interval
 
 Fingerprint = Annotated[str, Meta(pattern="^[0-9a-f]{16}$")]
 FingerprintPrefix = Annotated[str, Meta(pattern="^[0-9a-f]{4,16}$")]
@@ -44,7 +44,9 @@ _NARROWER: Final[dict[str, Any]] = {
 }
 
 
-def taking(*names: str, nullable: bool = True, **own_types: Any) -> Callable[[type[S]], type[S]]:
+def taking[S: Struct](
+    *names: str, nullable: bool = True, **own_types: Any
+) -> Callable[[type[S]], type[S]]:
     """Give an input an optional field for each of these filters and options.
 
     :param nullable: a null is accepted, and counts as left out.

@@ -184,7 +184,7 @@ async def status(client: Client, run_id: UUID, *changes: Statement) -> Run:
     return shaped(Run, row)
 
 
-def watch(client: Client, run_id: UUID) -> AsyncGenerator[Run, None]:
+def watch(client: Client, run_id: UUID) -> AsyncGenerator[Run]:
     """Yield a run now, and each time that it may have changed, until the server stops."""
     look = partial(status, client, run_id)
     return streams.looks(client.runtime.wakeups, look, "rdq_redrive", str(run_id))

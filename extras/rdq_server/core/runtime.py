@@ -76,7 +76,7 @@ class Runtime:
     async def aclose(self) -> None:
         """End all waits and the background work, and close all connections to the database."""
         self.wakeups.stop()
-        # In Python 3.11, a cancellation is lost if it meets the end of one of psycopg's waits.
+        # Again and again, because psycopg's pool can swallow a cancellation.
         while running := [task for task in self._background if task.cancel()]:
             await asyncio.wait(running, timeout=1)
         for pool in self._pools:

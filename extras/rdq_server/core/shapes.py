@@ -7,15 +7,13 @@ published contract, from which clients are generated.
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Annotated, Any, Generic, Literal, TypeVar
+from typing import Annotated, Any, Literal
 
 import msgspec
 from msgspec import Meta, Struct
 from psycopg.types.json import Jsonb
 
 from rdq_admin.operations.statements import Statement
-
-S = TypeVar("S", bound=Struct)
 
 Name = Annotated[str, Meta(pattern="^[a-z0-9][a-z0-9._-]*$", max_length=240)]
 Text = Annotated[str, Meta(pattern=r"^[^\x00]*$")]
@@ -48,7 +46,7 @@ class Seen(Input):
 
 
 @dataclass(frozen=True)
-class Listing(Generic[S]):
+class Listing[S: Struct]:
     """A list with pages. `read(max_rows, after)` gives one, and `key` names the cursor's column."""
 
     shape: type[S]
@@ -70,7 +68,7 @@ def interval(seconds: float | None) -> timedelta | None:
     return None if seconds is None else timedelta(seconds=seconds)
 
 
-def shaped(shape: type[S], row: Mapping[str, Any], **others: Any) -> S:
+def shaped[S: Struct](shape: type[S], row: Mapping[str, Any], **others: Any) -> S:
     """Make a struct from the columns that it names, with intervals as seconds."""
     fields = {name: row[name] for name in shape.__struct_fields__ if name in row} | others
     for name, value in fields.items():

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable
 from contextlib import AbstractContextManager
-from typing import Final, TypeVar
+from typing import Final
 
 from rdq_server.core import errors
 from rdq_server.core.wakeups import Channel, Wakeups
@@ -14,8 +14,6 @@ MOST_STREAMS_OF_A_CALLER: Final = 20
 # Any role can send notifications, so they must not decide how often the database is asked.
 REST_SECONDS: Final = 0.25
 MOST_WAIT_SECONDS: Final = 15.0
-
-Seen = TypeVar("Seen")
 
 
 class OpenStreams(Tally):
@@ -30,9 +28,9 @@ class OpenStreams(Tally):
         return self.adding(caller, 1)
 
 
-async def looks(
+async def looks[Seen](
     wakeups: Wakeups, look: Callable[[], Awaitable[Seen]], channel: Channel, key: str
-) -> AsyncGenerator[Seen, None]:
+) -> AsyncGenerator[Seen]:
     """Yield what `look` returns: now, every second and after a notification, until the stop."""
     with wakeups.subscribe(channel, [key]) as subscription:
         while True:

@@ -212,5 +212,5 @@ def _key(notice: psycopg.Notify) -> str:
         return notice.payload
     try:
         return str(msgspec.json.decode(notice.payload, type=dict).get("redrive_id"))
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return ""

@@ -7,7 +7,7 @@ from collections.abc import Hashable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
-from typing import Final, TypeVar
+from typing import Final
 from uuid import UUID
 
 import prometheus_client as prometheus
@@ -17,11 +17,8 @@ from rdq_server.settings import Settings
 
 MOST_REMEMBERED: Final = 10_000
 
-K = TypeVar("K")
-V = TypeVar("V")
 
-
-class Recent(OrderedDict[K, V]):
+class Recent[K, V](OrderedDict[K, V]):
     """Keeps only the entries that were added last."""
 
     def __setitem__(self, key: K, value: V) -> None:

@@ -10,10 +10,10 @@ from typing import Any, Final
 
 import msgspec
 from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory
+from msgspec import Struct
 
 from rdq_server.core import errors, exact_json, jsonb_guard
 from rdq_server.core.parameters import checked_patch
-from rdq_server.core.shapes import S
 
 
 def _load() -> Any:
@@ -55,7 +55,7 @@ def fields(message: Any) -> Fields:
     """Return what is set in a message."""
     try:
         return dict(json_format.MessageToDict(message, preserving_proto_field_name=True))
-    except (json_format.Error, ValueError):
+    except json_format.Error, ValueError:
         raise invalid("a time, a duration or a number is out of range") from None
 
 
@@ -113,7 +113,7 @@ def values_in(message: Any) -> int:
     return int(message.detail.ByteSize() // 4 + raised)
 
 
-def checked(shape: type[S], given: Fields) -> S:
+def checked[S: Struct](shape: type[S], given: Fields) -> S:
     """Make a shape of the core, which has the same bounds for every protocol."""
     try:
         return msgspec.convert(given, shape)

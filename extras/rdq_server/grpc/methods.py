@@ -7,7 +7,7 @@ from typing import Any, Final
 from uuid import UUID
 
 import msgspec
-from msgspec import Raw, structs
+from msgspec import Raw, Struct, structs
 
 from rdq_server.core import (
     causes,
@@ -25,7 +25,7 @@ from rdq_server.core import (
 from rdq_server.core.client import Client
 from rdq_server.core.large_json import give_way
 from rdq_server.core.runtime import Runtime
-from rdq_server.core.shapes import Input, Listing, Name, Reason, S
+from rdq_server.core.shapes import Input, Listing, Name, Reason
 from rdq_server.grpc.messages import Fields, checked, failure, fields, flat, invalid, values_in
 
 
@@ -173,7 +173,7 @@ async def _get_run(call: Call, request: Any) -> object:
     return await runs.status(call, _id("run_id", request))
 
 
-async def _watch_run(call: Call, request: Any) -> AsyncGenerator[object, None]:
+async def _watch_run(call: Call, request: Any) -> AsyncGenerator[object]:
     async with aclosing(runs.watch(call, _id("run_id", request))) as looks:
         async for run in looks:
             yield run
@@ -187,7 +187,9 @@ async def _list_run_tasks(call: Call, request: Any) -> object:
     return await _page(call, "run_tasks", runs.tasks(run_id), checked(runs.RunTaskQuery, given))
 
 
-def _steering(steer: Callable[[Call, UUID, S], Awaitable[object]], shape: type[S]) -> Method:
+def _steering[S: Struct](
+    steer: Callable[[Call, UUID, S], Awaitable[object]], shape: type[S]
+) -> Method:
     async def method(call: Call, request: Any) -> object:
         run_id, given = await _with_id("run_id", request)
         if given.get("per_second") == 0:
@@ -242,7 +244,7 @@ async def _with_id(name: str, request: Any) -> tuple[UUID, Fields]:
     return _id(name, request), given
 
 
-async def _page(call: Call, name: str, listing: Listing[S], query: Any) -> Fields:
+async def _page[S: Struct](call: Call, name: str, listing: Listing[S], query: Any) -> Fields:
     items, after = await call.page(listing, query.max_rows, query.after)
     return {name: items, "next_page_token": after}
 

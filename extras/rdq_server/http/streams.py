@@ -25,7 +25,7 @@ EVENTS: Final = "text/event-stream"
 # Proxies close a connection that is silent for too long.
 KEEP_ALIVE_SECONDS: Final = 15.0
 
-Chunks = AsyncGenerator[bytes, None]
+Chunks = AsyncGenerator[bytes]
 
 
 def event(name: str, data: bytes) -> bytes:
@@ -53,7 +53,7 @@ class Streams:
 
     async def pages(
         self, read: Callable[[Any], Awaitable[list[Row]]], key: str = "page", after: Any = None
-    ) -> AsyncGenerator[list[Row], None]:
+    ) -> AsyncGenerator[list[Row]]:
         """Yield what `read(after)` returns until that is empty. `key` names the cursor's column."""
         while rows := await read(after):
             yield rows

@@ -2,17 +2,14 @@
 
 import hashlib
 from collections.abc import Sequence
-from typing import Generic, TypeVar
 
 import msgspec
 from itsdangerous import BadData, URLSafeSerializer
 from starlette.requests import Request
 from starlette.responses import Response
 
-Content = TypeVar("Content", bound=msgspec.Struct)
 
-
-class Cookie(Generic[Content]):
+class Cookie[Content: msgspec.Struct]:
     """A cookie that its holder can read but not change. The first key signs, and all verify."""
 
     def __init__(self, name: str, kind: type[Content], keys: Sequence[str]) -> None:
@@ -25,7 +22,7 @@ class Cookie(Generic[Content]):
         """Return its content, if the request has it and the signature is right."""
         try:
             return msgspec.convert(self._serializer.loads(request.cookies[self._name]), self._kind)
-        except (KeyError, BadData, msgspec.ValidationError):
+        except KeyError, BadData, msgspec.ValidationError:
             return None
 
     def write(self, response: Response, content: Content, seconds: int | None = None) -> None:

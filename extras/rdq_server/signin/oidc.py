@@ -11,7 +11,7 @@ import secrets
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import quote
 
 import aiohttp
@@ -43,8 +43,6 @@ _SIGNATURES: Final = JWSRegistry(
     algorithms=[f"{kind}{bits}" for kind in ("RS", "PS", "ES") for bits in (256, 384, 512)],
     strict_check_header=False,
 )
-
-Answer = TypeVar("Answer")
 
 
 class Flow(msgspec.Struct):
@@ -240,7 +238,7 @@ async def _user_info(discovery: _Discovery, tokens: _Tokens, subject: str) -> di
     return info
 
 
-async def _fetch(
+async def _fetch[Answer](
     address: str,
     kind: type[Answer],
     method: str = "GET",

@@ -73,7 +73,7 @@ class Passwords:
                 await psycopg.AsyncConnection.connect(**parameters) as connection,
             ):
                 return connection.pgconn.used_password
-        except (TimeoutError, psycopg.errors.ConnectionTimeout):
+        except TimeoutError, psycopg.errors.ConnectionTimeout:
             raise Problem(503, "the password could not be checked in time", "Try again.") from None
         except psycopg.OperationalError:
             # Without the name, which may be a password that was typed into the wrong field.

@@ -192,7 +192,7 @@ class Shop:
 
     def _handle(self, claims: list[Any]) -> None:
         ids, tokens, payloads = map(list, zip(*claims, strict=True))
-        failures = [*map(self._attempt, ids, payloads)]
+        failures = [*map(self._attempt, ids, payloads, strict=True)]
         self.db.execute("select rdq.report(%s, %s, %s::jsonb[])", [ids, tokens, failures])
 
     def _attempt(self, task_id: Any, payload: bytes) -> Jsonb | None:

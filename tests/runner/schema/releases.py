@@ -53,8 +53,8 @@ class Release:
 
     @property
     def python(self):
-        """The oldest, because many commands of 0.4.0 fail on any other."""
-        return str(pythons.python(pythons.VERSIONS[0]))
+        """The oldest that they support, because many commands of 0.4.0 fail on any other."""
+        return str(pythons.python(pythons.OF_RELEASES))
 
     @property
     def environment(self):

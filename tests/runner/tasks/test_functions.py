@@ -12,7 +12,7 @@ from datetime import UTC, date, datetime
 from decimal import Decimal
 from functools import partial, wraps
 from types import SimpleNamespace
-from typing import Annotated, Any, ClassVar, NamedTuple, NewType
+from typing import Annotated, Any, ClassVar, NamedTuple, NewType, TypeAliasType
 from urllib.error import HTTPError
 from uuid import UUID
 
@@ -27,7 +27,7 @@ from pydantic import (
     create_model,
     field_serializer,
 )
-from typing_extensions import TypeAliasType, TypedDict
+from typing_extensions import TypedDict
 
 from rdq_runner import Handed, Handlers, Transient
 from tests.support.documents import blocks

@@ -3,6 +3,8 @@
 import subprocess
 import sys
 
+import pytest
+
 from tests.support.commands import ROOT
 
 MODULE = """
@@ -26,9 +28,8 @@ print(*handlers)
 """
 
 
-def test_annotations_may_name_what_is_imported_only_for_type_checkers():
-    # Since Python 3.14 annotations are lazy by themselves.
-    lazy = "" if sys.version_info >= (3, 14) else "from __future__ import annotations"
+@pytest.mark.parametrize("lazy", ["", "from __future__ import annotations"])
+def test_annotations_may_name_what_is_imported_only_for_type_checkers(lazy):
     command = [sys.executable, "-c", lazy + MODULE]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert (done.stdout, done.stderr) == ("work object\n", "")

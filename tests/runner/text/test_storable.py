@@ -95,6 +95,6 @@ def test_a_large_or_deep_document_keeps_the_beginning_of_its_text() -> None:
     assert isinstance(large, dict)
     assert str(large["cut by rdq"]).startswith('{"rows": ["xxx')
     deep: list[Any] = []
-    for _ in range(1_000_000):  # more than the stack holds, which is the limit since Python 3.14
+    for _ in range(1_000_000):  # more than the stack holds, which is Python's limit
         deep = [deep]
     assert "'<list>'" in str(storable.document(deep))

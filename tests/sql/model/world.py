@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
-from typing import Any, TypeVar
+from typing import Any
 from uuid import UUID
 
 import psycopg
@@ -12,8 +12,6 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant
 from tests.sql.model.database import Claim, Database, Seen
 from tests.sql.model.model import DAY, Attempt, Model, Settings, Task, Window
 from tests.support.invariants import assert_conserved
-
-Item = TypeVar("Item")
 
 PICK = st.integers(0, 99)
 MINUTE = timedelta(minutes=1)
@@ -198,7 +196,7 @@ def asked_for(failure: Mapping[str, Any], now: Window, settings: Settings) -> Wi
     return now.widened(wait, wait + min(wait * settings.jitter, 5 * MINUTE))
 
 
-def chosen(preferred: Sequence[Item], others: Sequence[Item], pick: int) -> Item:
+def chosen[Item](preferred: Sequence[Item], others: Sequence[Item], pick: int) -> Item:
     """Choose one of the preferred, or in a quarter of the cases of all."""
     items = preferred if preferred and pick % 4 else others
     return items[pick // 4 % len(items)]

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Executor, Future
 from contextlib import AbstractContextManager, contextmanager
-from typing import Any, Generic, NamedTuple, ParamSpec, TypeVar
+from typing import Any, NamedTuple
 from uuid import UUID
 
 import psycopg
@@ -11,9 +11,6 @@ import pytest
 from psycopg.types.json import Jsonb
 
 from tests.support.waiting import wait_until
-
-Parameters = ParamSpec("Parameters")
-Result = TypeVar("Result")
 
 PATIENCE_SECONDS = 20
 
@@ -27,7 +24,7 @@ class Claim(NamedTuple):
     attempt_count: int
 
 
-class Call(Generic[Result]):
+class Call[Result]:
     """A statement of a session that is under way while the test goes on."""
 
     def __init__(self, future: Future[Result], pid: int, observer: psycopg.Connection[Any]) -> None:
@@ -94,7 +91,7 @@ class Session:
         """Keep a transaction open; `psycopg.Rollback` raised within it ends it so."""
         return self.connection.transaction()
 
-    def start(
+    def start[**Parameters, Result](
         self,
         function: Callable[Parameters, Result],
         *args: Parameters.args,

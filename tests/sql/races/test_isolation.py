@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
 from uuid import UUID
 
 import pytest
@@ -13,7 +12,6 @@ from tests.sql.races.sessions import Claim, Session, refused
 
 pytestmark = pytest.mark.keeps_sessions
 
-Result = TypeVar("Result")
 
 SERIALIZATION_FAILURE = "40001"
 LEVELS = pytest.mark.parametrize("level", ["repeatable read", "serializable"])
@@ -24,7 +22,7 @@ def isolate(session: Session, level: str) -> Session:
     return session
 
 
-def repeated(call: Callable[[], Result]) -> Result:
+def repeated[Result](call: Callable[[], Result]) -> Result:
     """Call until there is no serialization failure; every other error is one."""
     while True:
         try:

@@ -9,7 +9,7 @@ import os
 from collections.abc import Callable, Iterable
 from difflib import get_close_matches
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import click
 from click.core import ParameterSource
@@ -25,8 +25,6 @@ from rdq_admin.cli.configuration.config_file import (
 )
 from rdq_runner.database import conninfo
 
-F = TypeVar("F", bound=Callable[..., Any])
-
 # How similar to one of rdq's variables another one must be to count as misspelt, from 0 to 1.
 _SIMILARITY: Final = 0.8
 _PASSWORD_COMMAND: Final = "rdq.password_command"
@@ -34,7 +32,7 @@ CONFIGURATION: Final = "rdq.configuration"
 """Where the ``meta`` of click's context has the file of ``--config``."""
 
 
-def option(
+def option[F: Callable[..., Any]](
     flag: str, variable: str, *, param: str | None = None, **attributes: Any
 ) -> Callable[[F], F]:
     """Make an option that can also be set by an environment variable.
@@ -46,7 +44,7 @@ def option(
     return click.option(*names, envvar=variable, show_envvar=True, **attributes)
 
 
-def connection_options(command: F) -> F:
+def connection_options[F: Callable[..., Any]](command: F) -> F:
     """Add ``--dsn``, ``--password-command`` and ``--config`` to a command."""
     command = option(
         "--dsn",

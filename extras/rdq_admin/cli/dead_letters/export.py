@@ -87,7 +87,7 @@ def export(
                     not_whole += sum(not row["is_whole"] for row in kept)
                     progress.update(done, "exported")
                     rows = read(rows[-1]["page"])
-        except (KeyboardInterrupt, psycopg.Error, CommandError):
+        except KeyboardInterrupt, psycopg.Error, CommandError:
             what = f"{path} was not written" if path else "the export is incomplete"
             click.echo(f"stopped: {what}", err=True)
             raise

@@ -61,7 +61,7 @@ def import_(
             for batch in _batches(_envelopes(file)):
                 run.store(batch)
                 progress.update(run.outcomes.total(), "imported or already known")
-    except (KeyboardInterrupt, psycopg.Error, CommandError):
+    except KeyboardInterrupt, psycopg.Error, CommandError:
         if run.last_line:
             click.echo(f"stopped after line {run.last_line}: {run.summary()}", err=True)
             click.echo("to go on, repeat the command; it skips what is known", err=True)

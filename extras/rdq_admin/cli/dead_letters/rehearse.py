@@ -101,7 +101,7 @@ def _copy_of_checkpoint(session: CommandSession, task: Task) -> Store:
     """Return a store in memory that begins with the task's checkpoint."""
     try:
         rows = session.rows(Statement(_CHECKPOINT, {"task_id": task.id}))
-    except (psycopg.errors.InsufficientPrivilege, psycopg.errors.UndefinedFunction):
+    except psycopg.errors.InsufficientPrivilege, psycopg.errors.UndefinedFunction:
         # A handler that has no use for a checkpoint still runs.
         return RefusingStore("your role cannot call rdq.checkpoint: grant execute on it")
     store = MemoryStore()
@@ -137,7 +137,7 @@ def _rehearse(handler: Registration, task: Task, dsn: str, *, debug: bool) -> Ex
             asyncio.run(_run_async(handler, task, dsn))
         else:
             _run(handler, task, dsn)
-    except (KeyboardInterrupt, CommandError):
+    except KeyboardInterrupt, CommandError:
         raise
     except BaseException as error:
         if snoozed := snooze_in(error):

@@ -231,7 +231,7 @@ def _erase(
         some = ids[start : start + limits.MOST_ERASED]
         try:
             row = _unhurried(session, "erase_many", task_ids=some, **secrets, dry_run=dry_run)
-        except (KeyboardInterrupt, psycopg.Error):
+        except KeyboardInterrupt, psycopg.Error:
             if not dry_run:
                 say(f"stopped after {counted(counts['erased'], 'task')}; run it again to finish")
             raise

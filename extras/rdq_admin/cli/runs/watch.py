@@ -209,7 +209,7 @@ def _leaving(run: Row) -> Iterator[None]:
     """Say that a run goes on if Ctrl-C or an error ends the block."""
     try:
         yield
-    except (KeyboardInterrupt, psycopg.Error):
+    except KeyboardInterrupt, psycopg.Error:
         click.echo(f"the {run['verb']} continues", err=True)
         offer(run, "watch")
         offer(run, "cancel")

@@ -87,7 +87,7 @@ def lines(file: IO[bytes], most_characters: int) -> Iterator[tuple[int, str]]:
             # Files that were joined have a byte order mark in the middle.
             if (line := line.removeprefix("\ufeff")).strip():
                 yield number, line
-    except (EOFError, zlib.error, gzip.BadGzipFile, UnicodeDecodeError):
+    except EOFError, zlib.error, gzip.BadGzipFile, UnicodeDecodeError:
         raise ValueError(f"it is damaged or cut off, at line {number} or later") from None
 
 

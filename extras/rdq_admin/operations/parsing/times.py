@@ -108,5 +108,5 @@ def _absolute(words: str, ahead: bool, zone: tzinfo | None) -> Moment:
         at = datetime.combine(date.fromisoformat(found["date"]), clock)
         at.astimezone(UTC)
         return Moment(at=at if at.tzinfo else at.astimezone(), is_zoned=is_zoned)
-    except (OverflowError, OSError):
+    except OverflowError, OSError:
         raise ValueError("the year is out of range") from None

@@ -462,7 +462,7 @@ def _letter(record: Any, receipt: Receipt | None) -> Letter:
     )
     try:
         letter.message.headers = _headers(record) or ()
-    except (SystemError, UnicodeDecodeError):
+    except SystemError, UnicodeDecodeError:
         letter.message.properties = HEADERS_LOST
         letter.failure = Failure("UnreadableHeaders", "the name of a header is not UTF-8")
     return letter

@@ -96,9 +96,7 @@ class Reader:
                 wanted.setdefault(number, []).append(offset)
         return wanted
 
-    def _records(
-        self, name: str, places: Sequence[Place]
-    ) -> Generator[tuple[Place, Any], None, None]:
+    def _records(self, name: str, places: Sequence[Place]) -> Generator[tuple[Place, Any]]:
         if not (wanted := self._within(name, places)):
             return
         consumer = self._consumer = self._connect() if self._consumer is None else self._consumer

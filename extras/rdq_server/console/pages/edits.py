@@ -148,7 +148,7 @@ def patch_of(content: bytes, typed: str) -> Change:
         raise Problem(400, r"a patch cannot contain \u0000", "PostgreSQL cannot read it.")
     try:
         new = payloads.indented(payloads.patched(content, patch)) or ""
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise Problem(400, "the patch cannot be applied to this payload", hint) from None
     flat = payloads.read(typed, "spaced").decode()
     return Change({"patch": flat}, payloads.indented(content) or "", new)

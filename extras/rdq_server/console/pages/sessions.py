@@ -119,7 +119,7 @@ def _confirmation(page: Page) -> View:
     try:
         text = base64.urlsafe_b64decode(page.form["kept"])
         fields = msgspec.json.decode(text, type=list[tuple[str, str]])
-    except (ValueError, msgspec.DecodeError):
+    except ValueError, msgspec.DecodeError:
         raise Problem(400, "the form cannot be read") from None
     return View("send_again.html", "Send your form again?", fields=fields, action=_next(page))
 

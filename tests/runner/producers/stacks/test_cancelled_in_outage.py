@@ -104,7 +104,7 @@ def test_its_loop_can_end_although_the_driver_swallows_the_cancel(database, serv
     async def connect():
         if not is_trying.is_set():
             is_trying.set()
-            with suppress(asyncio.CancelledError):  # as wait_for can on Python 3.11
+            with suppress(asyncio.CancelledError):  # as a driver can
                 await asyncio.Event().wait()
         return await psycopg.AsyncConnection.connect(database)
 
