@@ -72,7 +72,7 @@ class Protocol(HttpToolsProtocol):
             self.cycle = self._running
         super().connection_lost(exc)
 
-    def data_received(self, data: bytes) -> None:
+    def data_received(self, data: bytes | memoryview) -> None:
         if self._reading_since is None and self.cycle.response_complete:
             self._reading_since = self.loop.time()
         self._header_bytes += len(data)
@@ -97,6 +97,9 @@ class Protocol(HttpToolsProtocol):
         if self.parser.should_upgrade():
             self._decline_upgrade()
             return
+        if all(name != b"host" for name, _ in self.headers):
+            # uvicorn demands one, which a hand-written probe may lack. The request keeps its list.
+            self.headers = [(b"host", b"")]
         super().on_headers_complete()
         self._reading_since, self._header_bytes = None, 0
         self.headers = []  # or trailers would be added to the headers of the request
@@ -129,7 +132,7 @@ class Protocol(HttpToolsProtocol):
             cycle.transport = cast(asyncio.Transport, _Joining(self.transport))
         super()._start_asgi_task(cycle, app)
 
-    def _parse(self, data: bytes) -> None:
+    def _parse(self, data: bytes | memoryview) -> None:
         try:
             self.parser.feed_data(data)
         except HttpParserError:

@@ -60,6 +60,13 @@ def test_the_framing_of_a_request_is_not_trusted(api: Api, headers: str, expecte
     assert status(begin(api, headers)) == expected
 
 
+@pytest.mark.parametrize(("hosts", "expected"), [("", 200), ("Host: a\r\nHost: b\r\n", 400)])
+def test_a_request_may_name_no_host_but_not_two(api: Api, hosts: str, expected: int) -> None:
+    with api.connect() as connection:
+        connection.sendall(f"GET /healthz HTTP/1.1\r\n{hosts}\r\n".encode())
+        assert status(connection) == expected
+
+
 @pytest.mark.parametrize("header", [CHUNKED, "Content-Length: 999999999"])
 def test_a_stranger_is_refused_before_a_large_body(api: Api, header: str) -> None:
     assert status(begin(api, header, "rdq_0_0")) == 401
