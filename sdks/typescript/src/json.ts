@@ -1,22 +1,21 @@
 // JSON payloads and checkpoints that arrive as they were sent, or not at all. No message here quotes one.
 
-import { randomUUID } from "node:crypto";
 import { PermanentError } from "./errors.js";
 
 const UTF8 = new TextDecoder("utf-8", { fatal: true });
-const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+// TypeScript 6, which the linters use, does not declare rawJSON.
+const { rawJSON } = JSON as unknown as { rawJSON: (text: string) => unknown };
 
 /** @throws TypeError if JSON would lose or change a part of the payload */
 export function writeJson(payload: unknown, what = "payload"): Buffer {
-  let tag: string | undefined;
   const json = JSON.stringify(payload, function (this: Record<string, unknown>, key, value: unknown) {
-    if (typeof value === "bigint" && needsBigInt(String(value))) return `${(tag ??= randomUUID())}${value}`;
+    if (typeof value === "bigint" && needsBigInt(String(value))) return rawJSON(String(value));
     const lost = loss(value, this[key], Array.isArray(this));
     if (lost) throw new TypeError(`the ${what} has ${lost}, which would not arrive as it is; convert it first`);
     return value;
   }) as string | undefined;
   if (json === undefined) throw new TypeError(`the ${what} is ${typeof payload}, which JSON cannot express`);
-  return Buffer.from(tag ? json.replace(new RegExp(`"${tag}(-?\\d+)"`, "g"), "$1") : json);
+  return Buffer.from(json);
 }
 
 /** Reads an integer that a number would change as a BigInt. */
@@ -28,12 +27,10 @@ export function readJson(bytes: Buffer, what = "payload"): unknown {
     throw new PermanentError(`the ${what} is not JSON in UTF-8`);
   }
   if (!/(?:^|[\s:,[])-?(?:\d{16}|[\d.]+[eE]\+?\d{3})/.test(text)) return plain;
-  // Before Node.js 21, a reviver does not see the digits. So they pass the parser in a string.
-  const tag = randomUUID();
-  const tagged = text.replace(STRING_OR_NUMBER, (token) => (needsBigInt(token) ? `"${tag}${token}"` : token));
-  return JSON.parse(tagged, (_, value: unknown) => {
+  return JSON.parse(text, (_, value: unknown, { source = "" }: { source?: string } = {}) => {
+    if (needsBigInt(source)) return BigInt(source);
     if (value === Infinity || value === -Infinity) throw new PermanentError(`the ${what} has a number beyond 1.8e308`);
-    return typeof value === "string" && value.startsWith(tag) ? BigInt(value.slice(tag.length)) : value;
+    return value;
   });
 }
 
