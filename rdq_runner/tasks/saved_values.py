@@ -8,7 +8,7 @@ import asyncio
 import json
 import os
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Final, NoReturn
@@ -134,7 +134,7 @@ def _unstorable(value: object, depth: int = 0) -> str | None:
         return f"is nested more than {MOST_DEPTH} deep"
     if isinstance(value, str) and storable.text(value, MOST_BYTES) != value:
         return "has a NUL or a lone surrogate, which PostgreSQL cannot store"
-    if isinstance(value, dict):
+    if isinstance(value, Mapping):
         if not all(isinstance(key, str) for key in value):
             return "has a key that is no str, but would come back as one"
         value = [*value, *value.values()]

@@ -1,6 +1,7 @@
 """A task that a test has made keeps its checkpoint in memory, and refuses what a real one does."""
 
 import asyncio
+import builtins
 import json
 import traceback
 from uuid import uuid4
@@ -34,6 +35,16 @@ def test_a_made_task_keeps_a_copy_of_its_checkpoint():
     for value in (0, False, "", "\\u0000", "x" * 65534, nested(64), None):
         asyncio.run(task.save_checkpoint_async(value))
         assert asyncio.run(task.checkpoint_async()) == value
+
+
+def test_a_frozen_mapping_is_checked_like_a_dict():
+    frozen = getattr(builtins, "frozendict", dict)  # Python 3.14 has none
+    task = make_task("")
+    task.save_checkpoint(frozen({"done": 1}))
+    for value in (frozen({1: "a"}), [frozen({"a": "\0"})]):
+        with pytest.raises(CheckpointRefused):
+            task.save_checkpoint(value)
+    assert task.checkpoint() == {"done": 1}
 
 
 @pytest.mark.parametrize("problem", REFUSED)
