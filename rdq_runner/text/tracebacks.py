@@ -8,7 +8,7 @@ left out too: they would be the same in every stack, and stored with each.
 import linecache
 from collections.abc import Iterator
 from itertools import groupby
-from traceback import StackSummary, TracebackException, walk_tb
+from traceback import StackSummary, TracebackException, format_exception, walk_tb
 from types import CodeType, FrameType, TracebackType
 from typing import Any, Final
 
@@ -27,6 +27,9 @@ _kept: dict[tuple[int, ...], tuple[str, list[CodeType]]] = {}
 
 The code objects are kept too, because another object could get the id of one that is gone.
 """
+
+# Its first use imports a module, which fails in a process that has run out of file descriptors.
+format_exception(Exception())
 
 
 def stack(error: BaseException) -> str:

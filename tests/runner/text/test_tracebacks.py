@@ -1,6 +1,8 @@
 """A stack is what Python prints, without the marks that point at a part of a line."""
 
 import re
+import subprocess
+import sys
 import traceback
 from collections.abc import Callable
 from functools import partial
@@ -11,6 +13,7 @@ from rdq_runner.tasks.calls import call
 from rdq_runner.tasks.outcomes import describe
 from rdq_runner.testing import make_task
 from rdq_runner.text import storable, tracebacks
+from tests.support.commands import ROOT
 
 
 def descend(depth: int) -> None:
@@ -217,3 +220,20 @@ def test_a_long_message_of_many_lines_does_not_crowd_out_the_frames_of_a_cause()
         stack = tracebacks.stack(error)
         assert stack.count(storable.CUT.strip()) == 1
         assert len(stack.encode()) < 2 * storable.MESSAGE_BYTES
+
+
+WITHOUT_DESCRIPTORS = """
+import resource
+from rdq_runner.text.tracebacks import stack
+
+error = RuntimeError("second")
+error.__cause__ = OSError("first")
+resource.setrlimit(resource.RLIMIT_NOFILE, (0, 0))
+print(stack(error))
+"""
+
+
+def test_a_process_that_can_open_no_file_still_has_the_stack_with_its_cause() -> None:
+    command = [sys.executable, "-c", WITHOUT_DESCRIPTORS]
+    printed = subprocess.check_output(command, cwd=ROOT, text=True)
+    assert re.findall(r"\w+Error: \w+", printed) == ["OSError: first", "RuntimeError: second"]
