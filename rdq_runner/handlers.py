@@ -171,7 +171,7 @@ class Handlers(Mapping[str, Handler]):
         - Set a `timeout`: statements may take any time while the lease is held, and a silently
           dropped connection looks like a slow statement.
 
-        **With a session,** which needs SQLAlchemy 2.0.16 or newer:
+        **With a session,** which needs SQLAlchemy 2.0.41 or newer:
 
         - Pending objects are flushed when the handler returns. If it raises, even work before a
           ``commit()`` is rolled back.

@@ -126,7 +126,7 @@ class TypedArguments:
 
 def _object_type(name: str, fields: dict[str, Any]) -> Any:
     # Unlike a model, a TypedDict reserves no names.
-    # Pydantic 2.10 writes bytes by the adapter's configuration, and refuses one for a TypedDict.
+    # Older Pydantic writes bytes by the adapter's configuration, and refuses one for a TypedDict.
     kind = cast(Any, NewType)(name, cast(Any, TypedDict)(name, fields, total=False))
     kind.adapter_config = _JSON_FORMS
     return kind
