@@ -4,9 +4,12 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"regexp"
+	"strings"
 	"sync/atomic"
 	"unicode/utf8"
 
@@ -61,9 +64,8 @@ func (t TaskInfo) SaveCheckpoint(ctx context.Context, value any) error {
 	return t.checkpoint.save(context.WithoutCancel(ctx), text)
 }
 
-// jsonEscape matches each escape of a JSON text. Its group is NUL, a lone surrogate, or the U+FFFD that
-// encoding/json writes in place of invalid UTF-8.
-var jsonEscape = regexp.MustCompile(`(?i)\\(?:ud[89ab]..\\ud[c-f]..|(u0000|ud[89a-f]..|ufffd)|.)`)
+// jsonEscape matches each escape of a JSON text. Its group is NUL or a lone surrogate.
+var jsonEscape = regexp.MustCompile(`(?i)\\(?:ud[89ab]..\\ud[c-f]..|(u0000|ud[89a-f]..)|.)`)
 
 // encodeCheckpoint returns nil for null. It refuses what PostgreSQL cannot parse, and would quote in its log.
 func encodeCheckpoint(value any) (*string, error) {
@@ -84,6 +86,11 @@ func encodeCheckpoint(value any) (*string, error) {
 	isStorable := utf8.ValidString(text)
 	for _, escape := range jsonEscape.FindAllStringSubmatch(text, -1) {
 		isStorable = isStorable && escape[1] == ""
+	}
+	// encoding/json writes this character in place of invalid UTF-8, but the value may also contain it.
+	if isStorable && strings.ContainsRune(text, utf8.RuneError) {
+		_, err := jsonv2.Marshal(value, json.DefaultOptionsV1(), jsontext.AllowInvalidUTF8(false))
+		isStorable = err == nil
 	}
 	if !isStorable {
 		return nil, invalid("a string in the checkpoint has NUL or invalid UTF-8; make it a []byte")

@@ -119,6 +119,7 @@ func TestWhatCannotBeStoredOrReadIsRefusedWithoutBeingQuoted(t *testing.T) {
 	equal(t, task.SaveCheckpoint(ctx, kept), nil)
 	for _, value := range []any{
 		math.NaN(), "secret\x00", "secret\xff", json.RawMessage(`"secret\ud800"`), strings.Repeat("secret", 11_000),
+		map[string]int{"secret\xff": 1}, struct{ Done []string }{[]string{"\uFFFD", "secret\xff"}},
 	} {
 		equal(t, strings.Contains(task.SaveCheckpoint(ctx, value).Error(), "secret"), false)
 	}
