@@ -20,6 +20,7 @@ const STATUSES = places(
 const HEADERS = places("response.headers", "$response.headers", "responseHeaders", "headers");
 /** A request that its signal has ended has a timeout only as that signal's reason. */
 const CODES = places("code", "sqlState", "original.code", "meta.code", "config.signal.reason.name");
+const ABORTS = places("cause.name", "constructor.name");
 /** Anything longer, or with a space, is a message, which may quote the payload. */
 export const CODE = /^[\w.]{1,100}$/;
 /** The `code` of gRPC is a small number, whose name only the message has. */
@@ -35,6 +36,9 @@ export function hintOf(error: { message: string }, storable: (text: string) => s
       return { status, headers: Object.fromEntries(kept) };
     }
     const codes = codesOf(error);
+    // An abort does not say why. The class of its wrapper may, as with a client's own timeout.
+    const [cause, wrapper] = read(error, ABORTS);
+    if (cause === "AbortError" && typeof wrapper === "string" && CODE.test(wrapper)) codes.push(wrapper);
     return codes.length ? { codes } : undefined;
   } catch {
     // A getter that throws costs only the hint.

@@ -10,7 +10,7 @@ import { newType, outcomes, rows, until } from "./support.js";
 const down = new Error("down");
 const fail = () => Promise.reject(down);
 const READ_ONLY = { options: "-c default_transaction_read_only=on" };
-const STOPPED = { host: new URL("no-server", import.meta.url).pathname };
+const STOPPED = { host: "/no-server" };
 
 /** Makes a queue, and a pool whose next logins have the settings of `logins`. Each takes a second of the clock. */
 async function newShop(t: TestContext, config: pg.PoolConfig = {}) {
