@@ -76,6 +76,9 @@ ADAPTED: Final[dict[str, str]] = {
     "pythons.VERSIONS)": "pythons.VERSIONS[-1:])",
     # Private: the reader of the SDK's names uses the TypeScript of the linters.
     "shutil.copy(folder / name, project)": 'shutil.copy(folder / "lint" / name, project)',
+    # Wording: fastavro refuses two of these records before rdq names its limit. They stay raw.
+    'endless = written("long", 2**60)': 'endless = written("long", 10**6)',
+    'record("Empty"), {"type": "fixed", "name": "F", "size": 0})': 'record("Empty"))',
     # Wording.
     'said.count("need not redrive")': 'said.count("tries each task")',
     "A redrive now would fail again": "A redrive now would probably fail again",

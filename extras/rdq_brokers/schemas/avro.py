@@ -38,9 +38,7 @@ def _leave(datum: Any, _schema: Any, _reader: Any) -> Any:
     return datum
 
 
-fastavro.read.LOGICAL_READERS.update(
-    {"null-rdq-enter": _enter, "fixed-rdq-enter": _enter, "record-rdq-leave": _leave}
-)
+fastavro.read.LOGICAL_READERS.update({"null-rdq-enter": _enter, "record-rdq-leave": _leave})
 
 
 class _Old(NamedTuple):
@@ -297,9 +295,8 @@ def full_name(schema: Mapping[str, Any], space: str) -> str:
 
 def _counted(items: Any) -> Any:
     """Count items that take no byte: an array of ten bytes can have 2**60 of them."""
-    plain = {"type": items} if items == "null" else items
-    if items == "null" or (isinstance(items, dict) and items.get("size") == 0):
-        return {**plain, "logicalType": "rdq-enter", "least": 3, "levels": 0}
+    if items == "null":
+        return {"type": "null", "logicalType": "rdq-enter", "least": 3, "levels": 0}
     return items
 
 

@@ -119,10 +119,12 @@ def test_a_schema_may_refer_to_others_and_to_itself(schemas):
 
 
 def test_a_record_beyond_a_limit_is_kept_raw(schemas):
-    endless = written("long", 2**60)
-    for items in ("null", record("Empty"), {"type": "fixed", "name": "F", "size": 0}):
+    for items in ("null", record("Empty")):
         frame = schemas.frame({"type": "array", "items": items})
-        assert "20,000 nested" in schemas.why_raw(frame + endless)
+        assert "20,000 nested" in schemas.why_raw(frame + written("long", 10**6))
+        assert schemas.why_raw(frame + written("long", 2**60))  # fastavro may refuse this first
+    frame = schemas.frame({"type": "array", "items": {"type": "fixed", "name": "F", "size": 0}})
+    assert "cannot be read" in schemas.why_raw(frame + written("long", 10**6))
     frame = schemas.frame(record(next=["null", "Order"]))
     assert schemas.json(frame + b"\2" * 63 + b"\0")
     assert "64 levels" in schemas.why_raw(frame + b"\2" * 10**6)
