@@ -1,10 +1,12 @@
 """Puts two texts side by side, and finds what differs: in lines, and within a line."""
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from difflib import SequenceMatcher
-from itertools import takewhile, zip_longest
+from itertools import zip_longest
 from typing import Final, NamedTuple
+
+from rdq_admin.operations.wording.excerpts import common_length
 
 # difflib can take cubic time. A longer stretch of changes is compared line by line.
 MOST_ALIGNED_LINES: Final = 200
@@ -59,11 +61,7 @@ def _pair(old: str | None, new: str | None) -> Pair:
 
 
 def _without_common_ends(old: list[str], new: list[str]) -> tuple[list[str], ...]:
-    head = _common(old, new)
-    tail = _common(old[head:][::-1], new[head:][::-1])
+    head = common_length(old, new)
+    tail = common_length(old[head:][::-1], new[head:][::-1])
     old_end, new_end = len(old) - tail, len(new) - tail
     return old[:head], old[head:old_end], new[head:new_end], old[old_end:]
-
-
-def _common(old: Sequence[str], new: Sequence[str]) -> int:
-    return sum(takewhile(bool, map(str.__eq__, old, new, strict=False)))

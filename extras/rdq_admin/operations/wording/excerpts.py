@@ -1,9 +1,8 @@
 """Keeps different errors apart in a list that shows only the beginning of each."""
 
 import re
-from collections.abc import Iterable
-from itertools import pairwise
-from os.path import commonprefix
+from collections.abc import Iterable, Sequence
+from itertools import pairwise, takewhile
 from typing import Final
 
 # Messages that differ only in ids or amounts are one error. A status has only three digits.
@@ -31,7 +30,7 @@ def excerpts(texts: Iterable[str | None], room: int) -> list[str]:
     shared = dict.fromkeys(masked, 0)
     for pair in pairwise(sorted(shared)):
         for text in pair:
-            shared[text] = max(shared[text], len(commonprefix(pair)))  # noqa: RUF071 - no paths
+            shared[text] = max(shared[text], common_length(*pair))
     seen = max(room - _MARGIN, 1)
     alike: dict[str, set[str]] = {}
     for text, error in zip(given, masked, strict=True):
@@ -47,3 +46,8 @@ def excerpts(texts: Iterable[str | None], room: int) -> list[str]:
 def _from_difference(text: str, shared: int, head: int) -> str:
     start = len(_LAST_WORD.sub("", text[:shared]))
     return f"{text[:head]}…{text[start:]}" if start > head else text
+
+
+def common_length(one: Sequence[str], other: Sequence[str]) -> int:
+    """Return the length of the beginning that two texts, or two lists of texts, share."""
+    return sum(takewhile(bool, map(str.__eq__, one, other, strict=False)))
