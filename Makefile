@@ -196,18 +196,26 @@ $(MINIMUM)/installed: $(OLDEST)/installed
 	$(UV) pip install --python $(MINIMUM) --resolution lowest-direct --editable '.[test]'
 	touch $@
 
-# Confluent's serializers, apart, so that their dependencies hide none that the extra `schemas` lacks.
+# Confluent's serializers, which need a newer authlib than the tests can have.
 build/confluent/installed: requirements.lock | $(BIN)/uv
 	$(UV) venv --clear --python $(BIN)/python $(@D)
 	$(UV) pip install --python $(@D) "$$(sed -n 's/^confluent-kafka==/confluent-kafka[avro,json,protobuf]==/p' $<)"
 	touch $@
 
-# Each Python, with what the runner and the server depend on: conda-forge's. Without micromamba, uv finds or downloads one.
-build/pythons/%/installed: pyproject.toml requirements.lock | $(BIN)/uv
+# Each Python: conda-forge's. Without micromamba, uv finds or downloads one.
+build/pythons/%/pyvenv.cfg: pyproject.toml requirements.lock | $(BIN)/uv
 	test -x build/conda/$*/bin/python || ! command -v micromamba >/dev/null || \
 	  micromamba create --yes --quiet --no-pyc --prefix $(CURDIR)/build/conda/$* --channel conda-forge python=$*
 	PATH="$(CURDIR)/build/conda/$*/bin:$$PATH" $(UV) venv --clear --python $* $(@D)
-	$(UV) pip install --python $(@D) --constraints requirements.lock --requirements pyproject.toml --extra server
+
+$(PYTHONS:%=build/pythons/%/installed): %/installed: %/pyvenv.cfg
+	$(UV) pip install --python $(@D) --constraints requirements.lock --editable '.[server]'
+	touch $@
+
+# 0.7.0, the last release for this Python, with the libraries of its time.
+build/pythons/$(RELEASES_PYTHON)/installed: build/pythons/$(RELEASES_PYTHON)/pyvenv.cfg
+	git archive --prefix=source/ 75b5c95c | tar -x -C $(@D)
+	$(UV) pip install --python $(@D) --constraints $(@D)/source/requirements.lock '$(@D)/source[server]'
 	touch $@
 
 $(BIN)/uv:
