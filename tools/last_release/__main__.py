@@ -21,6 +21,7 @@ from tools.last_release import expected
 
 FOLDER: Final = history.ROOT / "build/last-release"
 PRODUCT: Final = (*history.PRODUCT, "sdks", "proto", "pyproject.toml", "requirements.lock")
+COMMITTER: Final = ("-c", "user.name=test", "-c", "user.email=test@example.org")
 PLUGIN: Final = "expected_failures"
 TESTS_FAILED: Final = 1
 """The exit status of pytest."""
@@ -65,6 +66,8 @@ def _put_product_in() -> None:
             (FOLDER / file).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(history.ROOT / file, FOLDER / file)
     _git(FOLDER, "add", *PRODUCT)
+    # The tests that install from a git URL take the last commit.
+    _git(FOLDER, *COMMITTER, "commit", "--quiet", "--no-gpg-sign", "--message", "Today's product")
     history.link_extras(FOLDER)
 
 
