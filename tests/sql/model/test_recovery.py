@@ -21,6 +21,7 @@ from tests.support.passing import let_pass
 pytestmark = pytest.mark.usefixtures("past_restart_grace")
 
 WITHIN = 6 * 3600
+LEAST_STEPS, MOST_STEPS = 250, 1000
 QUEUES = {
     "plain": {},
     "payments": {"ambiguous_attempts": 1},
@@ -231,11 +232,17 @@ class World:
         if end != "302":
             self.heard.add(lane)
 
-    def play(self, steps):
+    def has_met_enough(self):
+        return self.seen["plain"] > 0 and self.seen.total() >= 30
+
+    def play(self):
+        """The seed does not fix the ids and times of the database, so some runs need more steps."""
         moves = [self.submit, self.change_the_weather, self.interfere] * 2
         moves += [self.wait] * 4 + [self.pause_or_resume, self.redrive_a_queue, self.cancel_a_lane]
         worked_at = 0.0
-        for _ in range(steps):
+        for step in range(MOST_STEPS):
+            if step >= LEAST_STEPS and self.has_met_enough():
+                break
             self.random.choice(moves)()
             self.tick()
             if self.random.random() < 0.7:
@@ -247,10 +254,9 @@ class World:
 @pytest.mark.parametrize("seed", range(int(os.environ.get("RDQ_TEST_SEEDS", "2"))))
 def test_recovery_runs_nothing_that_it_must_never_take(db, seed):
     world = World(db, seed)
-    world.play(250)
+    world.play()
 
-    assert world.seen["plain"], world.seen
-    assert world.seen.total() >= 30, world.seen
+    assert world.has_met_enough(), world.seen
     for (queue, _), finished in world.finished.items():
         if queue in ("block", "park"):
             assert finished == [task_id for task_id in world.tasks if task_id in finished]
