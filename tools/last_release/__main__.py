@@ -32,7 +32,7 @@ def main(arguments: Sequence[str]) -> int:
     released_version = _version()
     _put_product_in()
     for files in ("*.py", "pgtap_tests/*sql", "proof/*.pml", "proof/*.go"):
-        _rewrite(files, expected.MOVED | expected.ADAPTED)
+        _rewrite(files, expected.MOVED | expected.ADAPTED | expected.UNSUPPORTED)
     # Tests install the version that these pages name, or compare it with the package's.
     for pages in ("docs/sdks/*.md", "docs/operate/upgrade.md", "CHANGELOG.md"):
         _rewrite(pages, {released_version: _version()})

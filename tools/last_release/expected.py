@@ -72,8 +72,6 @@ ADAPTED: Final[dict[str, str]] = {
     "select rdq.create_queue('spent',": (
         """select rdq.create_queue('slow', '{"backoff_base": "6h"}'), rdq.create_queue('spent',"""
     ),
-    # Inventory: the list of Pythons begins with 3.14, as the changelog says.
-    "pythons.VERSIONS)": "pythons.VERSIONS[-1:])",
     # Private: the reader of the SDK's names uses the TypeScript of the linters.
     "shutil.copy(folder / name, project)": 'shutil.copy(folder / "lint" / name, project)',
     # Wording: fastavro refuses two of these records before rdq names its limit. They stay raw.
@@ -121,6 +119,9 @@ ADAPTED: Final[dict[str, str]] = {
     ),
 }
 """Further replacements in the tests. Each names one of the four reasons."""
+
+UNSUPPORTED: Final[dict[str, str]] = {"pythons.VERSIONS)": "pythons.VERSIONS[-1:])"}
+"""Replacements that leave out the Pythons which the changelog drops. The test runs on the rest."""
 
 Excuses = dict[str, tuple[str, ...]]
 """Tests by their reason: the path below tests/ or pgtap_tests/, and the start of a name."""
