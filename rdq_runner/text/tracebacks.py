@@ -39,22 +39,28 @@ def stack(error: BaseException) -> str:
     """
     last = _only_line(error)
     if last is None:
-        return _in_full(error)
+        try:
+            return _in_full(error)
+        except ImportError, OSError:  # `traceback` looks for a missing module, to suggest another
+            last = _last_line(error)
     frames = _frames(error.__traceback__)
     return storable.without_middle(f"{_BEGINNING}{frames}{last}" if frames else last)
 
 
 def _only_line(error: BaseException) -> str | None:
     """Return the type and the message, storable, or None if Python would print more than that."""
-    kind = type(error)
     is_chained = error.__cause__ is not None or error.__context__ is not None
-    if is_chained or issubclass(kind, _ELABORATE) or hasattr(error, "__notes__"):
+    if is_chained or issubclass(type(error), _ELABORATE) or hasattr(error, "__notes__"):
         return None
     try:
-        module = "" if kind.__module__ in ("builtins", "__main__") else kind.__module__ + "."
-        message = str(error)
+        return _last_line(error)
     except BaseException:  # `traceback` has words for what cannot be read
         return None
+
+
+def _last_line(error: BaseException) -> str:
+    kind, message = type(error), str(error)
+    module = "" if kind.__module__ in ("builtins", "__main__") else kind.__module__ + "."
     return storable.text(f"{module}{kind.__qualname__}{': ' if message else ''}{message}\n")
 
 

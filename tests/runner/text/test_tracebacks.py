@@ -237,3 +237,12 @@ def test_a_process_that_can_open_no_file_still_has_the_stack_with_its_cause() ->
     command = [sys.executable, "-c", WITHOUT_DESCRIPTORS]
     printed = subprocess.check_output(command, cwd=ROOT, text=True)
     assert re.findall(r"\w+Error: \w+", printed) == ["OSError: first", "RuntimeError: second"]
+
+
+def test_a_missing_module_of_a_missing_package_has_its_stack() -> None:
+    def need_it() -> None:
+        raise ModuleNotFoundError("install it", name="no_package.no_module")
+
+    stack = tracebacks.stack(caught(need_it))
+    assert "in need_it\n" in stack
+    assert stack.endswith("ModuleNotFoundError: install it\n")
