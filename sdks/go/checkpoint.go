@@ -4,12 +4,9 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"encoding/json/jsontext"
-	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"regexp"
-	"strings"
 	"sync/atomic"
 	"unicode/utf8"
 
@@ -65,7 +62,7 @@ func (t TaskInfo) SaveCheckpoint(ctx context.Context, value any) error {
 }
 
 // jsonEscape matches each escape of a JSON text. Its group is NUL or a lone surrogate.
-var jsonEscape = regexp.MustCompile(`(?i)\\(?:ud[89ab]..\\ud[c-f]..|(u0000|ud[89a-f]..)|.)`)
+var jsonEscape = regexp.MustCompile(`(?i)\\(?:ud[89ab]..\\ud[c-f]..|(u0000|ud[89a-f]..)|ufffd|.)`)
 
 // encodeCheckpoint returns nil for null. It refuses what PostgreSQL cannot parse, and would quote in its log.
 func encodeCheckpoint(value any) (*string, error) {
@@ -87,12 +84,7 @@ func encodeCheckpoint(value any) (*string, error) {
 	for _, escape := range jsonEscape.FindAllStringSubmatch(text, -1) {
 		isStorable = isStorable && escape[1] == ""
 	}
-	// encoding/json writes this character in place of invalid UTF-8, but the value may also contain it.
-	if isStorable && strings.ContainsRune(text, utf8.RuneError) {
-		_, err := jsonv2.Marshal(value, json.DefaultOptionsV1(), jsontext.AllowInvalidUTF8(false))
-		isStorable = err == nil
-	}
-	if !isStorable {
+	if !isStorable || hasReplacedInvalidUTF8(text, value) {
 		return nil, invalid("a string in the checkpoint has NUL or invalid UTF-8; make it a []byte")
 	}
 	if text == "null" {

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"reflect"
 	"regexp"
+	"slices"
+	"strings"
 )
 
 var longInteger = regexp.MustCompile(`(?:^|[:,\[])-?\d{16,}\.?`)
@@ -19,7 +21,7 @@ func decode[T any](data []byte, payload *T) error {
 		}
 	}
 	if err := json.Unmarshal(data, payload); err != nil || !hasLongDigits(data) {
-		return err
+		return withoutIndexes(err)
 	}
 	var exact T
 	decoder := json.NewDecoder(bytes.NewReader(data))
@@ -38,6 +40,19 @@ func decode[T any](data []byte, payload *T) error {
 		}
 	}
 	return nil
+}
+
+// withoutIndexes takes the indexes of arrays out of an error's path. A fingerprint would take
+// "items.1.price" for an id, and make one cause of the faults of different fields.
+func withoutIndexes(err error) error {
+	if misfit, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		isIndex := func(step string) bool { return strings.Trim(step, "0123456789") == "" }
+		misfit.Field = strings.Join(slices.DeleteFunc(strings.Split(misfit.Field, "."), isIndex), ".")
+		if misfit.Field == "" {
+			misfit.Struct = ""
+		}
+	}
+	return err
 }
 
 func hasLongDigits(data []byte) bool {
