@@ -323,7 +323,9 @@ def test_without_a_standby_a_call_lasts_as_long_as_its_loop(
         with down(server, db):
             await times_out(hanging(database))
             await asyncio.to_thread(wait_until, lambda: not standbys())
-        await asyncio.to_thread(wait_until, lambda: kept(db) == 1)
+        # Not for the row, which is there before the call has heard of its commit.
+        await asyncio.to_thread(wait_until, lambda: "cancelled call kept" in caplog.text)
+        assert kept(db) == 1
 
     with monkeypatch.context() as shortage:
         shortage.setattr(cancelled_calls, "LastingExecutor", None)
