@@ -80,8 +80,11 @@ def test_psql_outlasts_every_timeout(installed, impatient):
 
 def test_uninstall_outlasts_every_timeout(installed, impatient, monkeypatch):
     monkeypatch.setattr("rdq_runner.schema.uninstall.LOCK_SECONDS", LONGEST_SECONDS)
+    # This one stays in force on purpose, so a stall of the machine would end the session.
+    options = conninfo_to_dict(impatient)["options"] + " -c idle_in_transaction_session_timeout=0"
+    dsn = make_conninfo(impatient, options=options)
 
-    beside(installed, OPEN_TRANSACTION, "1.2s", lambda: uninstall(impatient))
+    beside(installed, OPEN_TRANSACTION, "1.2s", lambda: uninstall(dsn))
 
     assert holdings(installed) is None
 
