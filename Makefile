@@ -89,7 +89,6 @@ test-last-release: test-tools
 release: .venv/contributing
 	$(BIN)/python -m tools.revision
 	$(BIN)/python -m tools.script
-	$(BIN)/python -m tests.surface
 
 lint: lint-python lint-sql lint-go lint-java lint-typescript
 
@@ -107,8 +106,7 @@ lint-sql: .venv/contributing
 # With an empty cache, the compiler and the linters would spend much of their time on collecting garbage.
 lint-go: export GOGC := 400
 lint-go:
-	@unformatted=$$(gofmt -d proof sdks/go bench/contenders/go tests/sdks/go tests/calls/ways/programs tests/surface/sdk_readers examples/go); test -z "$$unformatted" || { echo "$$unformatted"; exit 1; }
-	go vet tests/surface/sdk_readers/surface.go
+	@unformatted=$$(gofmt -d proof sdks/go bench/contenders/go tests/sdks/go tests/calls/ways/programs examples/go); test -z "$$unformatted" || { echo "$$unformatted"; exit 1; }
 	go -C sdks/go vet ./...
 	GOEXPERIMENT=nojsonv2 go -C sdks/go list -deps ./... >/dev/null
 	go -C sdks/go vet $(CURDIR)/tests/calls/ways/programs/checkout.go
@@ -119,13 +117,12 @@ lint-go:
 lint-java:
 	MAVEN_OPTS="$$MAVEN_OPTS -XX:TieredStopAtLevel=1 -XX:+UseSerialGC" \
 	  mvn --quiet --batch-mode --file sdks/java/pom.xml --activate-profiles lint test-compile
-	javac -J-XX:TieredStopAtLevel=1 -J-XX:+UseSerialGC -Xlint:all -Werror -d build/lint tests/surface/sdk_readers/Surface.java
 
 lint-typescript:
 	npm ci --prefer-offline --no-audit --no-fund --loglevel=error --prefix sdks/typescript
 	npm ci --prefer-offline --no-audit --no-fund --loglevel=error --prefix sdks/typescript/lint
 	npm run --silent --prefix sdks/typescript lint
-	sdks/typescript/lint/node_modules/.bin/prettier --print-width 120 --check tests/surface/sdk_readers/surface.mjs tests/calls/ways/programs/*.mjs
+	sdks/typescript/lint/node_modules/.bin/prettier --print-width 120 --check tests/calls/ways/programs/*.mjs
 
 lock: | $(BIN)/uv
 	$(UV) pip compile pyproject.toml --all-extras --universal --python-version $(firstword $(PYTHONS)) --no-annotate \

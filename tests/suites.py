@@ -53,7 +53,6 @@ HEAVY = (
     "server/grpc",
     "server/signin/test_browser.py",
     "sql/base/test_named_stacks.py::*older_schema*",
-    "surface/test_surface.py::test_other_tools_*",
     "test_revision.py",
     "test_tree.py::*earlier_state*",
     # They need plpgsql_check, pg_cron, ICU, XML, IPv6 or Linux.

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 ROOT: Final = Path(__file__).parents[1]
-LAST_RELEASE: Final = "75b5c95c"
+LAST_RELEASE: Final = "83795236"
 PRODUCT: Final = ("rdq_runner", "extras", "sql", "migrations")
 """What the command ``rdq-runner`` needs."""
 

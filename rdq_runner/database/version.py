@@ -15,7 +15,7 @@ from rdq_runner.database.functions import Functions
 KNOWN_SCHEMA: Final = "0.2"
 """Begins every ``rdq.version()``, because the runners of 0.2.0 accept no other."""
 
-REVISION: Final = 40
+REVISION: Final = 41
 """The revision of this package's schema, which ``make release`` raises. Higher ones serve too."""
 
 NEEDED_SCHEMA: Final = f"{KNOWN_SCHEMA}.{REVISION}"

@@ -6,7 +6,7 @@
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.40';
+return '0.2.41';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no

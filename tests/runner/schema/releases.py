@@ -12,7 +12,7 @@ from tests.support import pythons
 from tools import history
 
 FIRST, SECOND, THIRD, FOURTH, FIFTH = "67e302d", "da8fc4f", "470d2e7", "0a98dbb9", "85c99adc"
-SIXTH, SEVENTH = "dbe82843", "000209fb"
+SIXTH, SEVENTH, EIGHTH = "dbe82843", "000209fb", "75b5c95c"
 LATEST = history.LAST_RELEASE
 # With what their rdq.version() returns. Before revisions, several schemas had one version.
 VERSIONS = {
@@ -30,7 +30,8 @@ VERSIONS = {
     "ba3ffd92": "0.2.12",
     SIXTH: "0.2.15",
     SEVENTH: "0.2.23",
-    LATEST: "0.2.32",
+    EIGHTH: "0.2.32",
+    LATEST: "0.2.40",
 }
 REVISION_25, REVISION_26, REVISION_29 = "dd9d8674", "3e77fd0c", "dfc6fd62"
 # The other sets of tables between 0.6.0 and 0.7.0. Only their stored rows are tested.
