@@ -18,7 +18,7 @@ BEYOND_THE_SCHEMA = (
     "^give either|^both .* are given|request_id differ|^queue is null",
     "is later than give_up_at|^the time range has|^(cause|where) is given without queue",
     "^options has an unknown key|^states is not valid for|^the filter is empty",
-    "^resolved_in is given|^fail_fast is given|^filter names no cause",
+    "^resolved_in is given|^filter names no cause",
     # Languages within a text.
     "^patch is not valid|^ticket_url is not|begins or ends with a space$",
     # Rules about the clock, or about earlier requests.
@@ -35,7 +35,7 @@ _FAR = r"\d[+-](1[6-9]|2\d):\d\d"
 _THINGS = {
     **dict.fromkeys(["queue", "queues", "to_queue", "request_id"], "queue"),
     "claim_token": "claim_token",
-    "redrive_id": "redrive",
+    "redrive_id": "run",
     "task_ids": "dead",
 }
 

@@ -26,7 +26,6 @@ class Example(NamedTuple):
 
 _QUEUE, _TOKEN = {"queue": "$queue"}, {"claim_token": "$claim_token"}
 _HELD = [{"task_id": "$running", **_TOKEN}]
-_BULK = {**_QUEUE, "task_ids": ["$dead"], "until": LATER}
 _RUN = {"verb": "redrive", **_QUEUE, "task_ids": ["$dead"]}
 EXAMPLES = {
     **dict.fromkeys(["healthz", "readyz", "metrics", "openapi"], Example("public")),
@@ -63,7 +62,6 @@ EXAMPLES = {
     "resume_recovery": Example("operator", given={"cause": "$stopped_recovery"}),
     "list_retry_groups": Example("viewer", given=_QUEUE),
     "list_retries": Example("viewer", given=_QUEUE),
-    "retry_now": Example("operator", "retrying", {**_QUEUE, "until": LATER}),
     "retry_task_now": Example("operator", "retrying"),
     "list_dead_letters": Example("viewer", given=_QUEUE),
     "list_groups": Example("viewer", given=_QUEUE),
@@ -81,25 +79,11 @@ EXAMPLES = {
     "pace_run": Example("operator", "run", {"per_second": 5}),
     "cancel_run": Example("operator", "run"),
     "revert_run": Example("operator", "run"),
-    "start_redrive": Example("operator", given=_BULK),
-    "list_redrives": Example("viewer"),
-    "get_redrive": Example("viewer", "redrive"),
-    "follow_redrive": Example("viewer", "cancelled_redrive"),
-    "pause_redrive": Example("operator", "redrive"),
-    "resume_redrive": Example("operator", "paused_redrive"),
-    "pace_redrive": Example("operator", "redrive", {"per_second": 5}),
-    "cancel_redrive": Example("operator", "redrive"),
-    "start_purge": Example("operator", given=_BULK),
     "regroup_dead_letters": Example("operator", given=_QUEUE),
     "archive_task": Example("operator", "dead"),
     "restore_task": Example("operator", "archived"),
-    "archive_dead_letters": Example("operator", given=_BULK),
-    "restore_dead_letters": Example("operator", given={**_BULK, "task_ids": ["$archived"]}),
     "list_archived": Example("viewer", given=_QUEUE),
     "list_archived_groups": Example("viewer", given=_QUEUE),
-    "list_purges": Example("viewer"),
-    "get_purge": Example("viewer", "purge"),
-    "cancel_purge": Example("operator", "purge"),
     "list_queues": Example("viewer"),
     "get_queue": Example("viewer"),
     "pause_queue": Example("operator"),
@@ -118,7 +102,6 @@ EXAMPLES = {
 
 _SUBMIT = """rdq.submit($queue, $queue, '{"card": 1}'::json"""
 _DIE = f"""{_SUBMIT}, error => jsonb_build_object('type', $queue, 'class', 'PERMANENT'))"""
-_REDRIVE = f"rdq.redrive_where($queue, task_ids => array[{_DIE}, {_DIE}], canary => 1)"
 _SLOWLY = """options => '{"per_second": 0.001, "slow_start": false}'"""
 _START = f"rdq.start_run('redrive', {_SLOWLY}, task_ids => array[{_DIE}, {_DIE}])"
 _OUTAGE = f"""
@@ -142,12 +125,9 @@ _RECIPES = {
     "run": f"select run_id from {_START}",
     "paused_run": f"select run_id, rdq.pause_run(run_id) from {_START}",
     "finished_run": f"select run_id from rdq.start_run('archive', task_ids => array[{_DIE}])",
-    "redrive": f"select redrive_id from {_REDRIVE}",
-    "paused_redrive": f"select redrive_id, rdq.pause_redrive(redrive_id) from {_REDRIVE}",
-    "cancelled_redrive": f"select redrive_id, rdq.cancel_redrive(redrive_id) from {_REDRIVE}",
     "archived": f"select id, rdq.archive(id) from {_DIE} id",
     "doomed": f"select {_DIE}",
-    "purge": "select purge_id from rdq.start_purge($queue, task_ids => array[$doomed::uuid])",
+    "purge": "select run_id from rdq.start_run('purge', task_ids => array[$doomed::uuid])",
     "runner": "select $queue, rdq.runner_seen($queue, 'host', '1', null, array[$queue])",
     "paused_lane": "select $queue, rdq.pause_lane($queue, $queue)",
     "paused_queue": "select $queue, rdq.pause_queue($queue)",
