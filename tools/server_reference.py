@@ -35,9 +35,8 @@ def _routes(openapi: Object) -> Iterator[str]:
     for path, methods in openapi["paths"].items():
         for method, operation in methods.items():
             heading = f"### `{method.upper()} {path}`"
-            tag = "deprecated" if operation.get("deprecated") else operation["tags"][0]
-            by_tag[tag] += [heading, *_operation(operation)]
-    for tag, parts in sorted(by_tag.items(), key=lambda pair: pair[0] == "deprecated"):
+            by_tag[operation["tags"][0]] += [heading, *_operation(operation)]
+    for tag, parts in by_tag.items():
         yield f"## {tag.replace('_', ' ').capitalize()}"
         yield from parts
 

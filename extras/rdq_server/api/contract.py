@@ -37,7 +37,6 @@ class Operation:
     reads: Mapping[str, Any]
     public: bool
     tag: str
-    successor: str | None
 
 
 OPERATIONS: Final[list[Operation]] = []
@@ -51,8 +50,6 @@ def route[H: Handler](
     errors: Sequence[int] = (),
     reads: Mapping[str, Any] | None = None,
     public: bool = False,
-    tag: str | None = None,
-    successor: str | None = None,
 ) -> Callable[[H], H]:
     """Declare a route under ``/v1``. The handler's name and docstring go into OpenAPI.
 
@@ -66,19 +63,15 @@ def route[H: Handler](
     :param errors: its statuses besides those that every route, or every body, may cause.
     :param reads: types by media type, if the handler reads the body itself.
     :param public: it needs no token.
-    :param tag: its group in OpenAPI, if that is not the name of its module.
-    :param successor: makes it deprecated; the path of the resource to use instead.
     """
 
     def declare(handler: H) -> H:
         hints = get_type_hints(handler, include_extras=True)
         taken = {name: hint for name, hint in hints.items() if name not in ("call", "return")}
         content = {JSON: taken["body"]} if "body" in taken else reads or {}
-        group = tag or handler.__module__.rpartition(".")[2]
+        tag = handler.__module__.rpartition(".")[2]
         OPERATIONS.append(
-            Operation(
-                method, path, handler, taken, answers, errors, content, public, group, successor
-            )
+            Operation(method, path, handler, taken, answers, errors, content, public, tag)
         )
         return handler
 

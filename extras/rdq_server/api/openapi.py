@@ -18,8 +18,6 @@ Object = dict[str, Any]
 Describe = Callable[[Any], Object]
 
 _HEADERS = {"201": "Location", "202": "Location", "429": "Retry-After", "503": "Retry-After"}
-# The released names. Python has those of RFC 9110.
-_PHRASES = {413: "Request Entity Too Large", 422: "Unprocessable Entity"}
 
 
 @cache
@@ -67,9 +65,6 @@ def _operation(operation: Operation, describe: Describe) -> Object:
             for parameter in _parameters(name, shape)
         ],
     }
-    if operation.successor:
-        advice = f"Deprecated: use `{PREFIX}{operation.successor}`."
-        found |= {"deprecated": True, "description": f"{advice}\n\n{description}".strip()}
     errors = {400, 431, *operation.errors}
     if operation.public:
         found["security"] = []
@@ -83,7 +78,7 @@ def _operation(operation: Operation, describe: Describe) -> Object:
     answers = {**{status: {PROBLEM_JSON: ProblemDetails} for status in errors}, **operation.answers}
     found["responses"] = {
         str(status): {
-            "description": _PHRASES.get(status, HTTPStatus(status).phrase),
+            "description": HTTPStatus(status).phrase,
             **_content(shapes, describe),
         }
         for status, shapes in sorted(answers.items())

@@ -58,7 +58,7 @@ async def preview(page: Page) -> View:
     )
 
 
-async def start(page: Page, place: str = "/runs") -> View | Response:
+async def start(page: Page) -> View | Response:
     """Start a run. The same form starts only one, however often it is sent."""
     verb, chosen, given = _verb(page), selection(page), options(page)
     if "preview" not in page.query:
@@ -73,7 +73,7 @@ async def start(page: Page, place: str = "/runs") -> View | Response:
     message = f"You have started the {verb} of {plural(run['matched'], 'task')}."
     if status["began_at"] < page.now:
         message = f"You have started this {verb} already. No second {verb} was started."
-    return page.done(message, page.url(place, run["run_id"]))
+    return page.done(message, page.url("/runs", run["run_id"]))
 
 
 def _verb(page: Page) -> Verb:

@@ -80,14 +80,6 @@ async def of_causes(page: Page, queue: str, causes: list[Row]) -> list[Row]:
     return rows + [row for cause in crowded_out for row in await read([cause], 10)]
 
 
-async def stop(page: Page) -> Response:
-    """Keep the letters of a cause dead, until somebody resumes its recovery."""
-    queue, cause = page.get("queue") or "", page.get("fingerprint") or ""
-    page.require("operator", queue)
-    await page.do(recovery.stop(queue, cause, page.get("reason")))
-    return page.done("The recovery is stopped.", page.url("/causes", cause, queue=queue))
-
-
 async def resume(page: Page) -> Response:
     """Let a stopped recovery go on."""
     queue, cause = page.get("queue") or "", page.get("fingerprint") or ""

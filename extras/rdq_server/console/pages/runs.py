@@ -50,10 +50,10 @@ async def show(page: Page) -> View:
     )
 
 
-async def steer(page: Page, place: str = "/runs") -> Response:
+async def steer(page: Page) -> Response:
     """Pause, resume, cancel or revert a run, or change its pace."""
     run_id = page.id("run_id")
-    how, url = {"run_id": run_id, "reason": page.get("reason")}, page.url(place, run_id)
+    how, url = {"run_id": run_id, "reason": page.get("reason")}, page.url("/runs", run_id)
     match page.get("control"):
         case "pause":
             statement, done = call("pause_run", **how), "paused the run"
