@@ -24,5 +24,5 @@ package rdq
 // Version is the version of rdq that this package belongs to.
 const Version = "0.8.0"
 
-// The lowest rdq.revision() that has all that a worker calls. Every higher one serves it too.
-const neededRevision = 7
+// The rdq.revision() of this SDK, which a worker needs at its start. Every higher one serves it too.
+const neededRevision = 41
