@@ -28,7 +28,6 @@ LAYERS: Final = (
     ("watch/",),
     ("erasure/",),
     ("cluster/",),
-    ("compat/",),
 )
 """The lowest comes first. The other files of sql/ only install these."""
 
@@ -56,7 +55,7 @@ TABLES: Final = {
 
 _NAMES: Final = "A filter can name a cause, and causes are found with filters."
 _INTAKE: Final = "A queue whose tasks go back to a broker is served by its intake, not by workers."
-_DESTINATION: Final = "A released column of this view says where a broker's letter is sent."
+_DESTINATION: Final = "A column of this view says where a broker's letter is sent."
 _KEEPS_TRYING: Final = "A message about an incident says whether recovery keeps trying."
 _OVERRULES: Final = "A withdrawal must know whether a run may yet send cancelled letters."
 _STOPPED: Final = "An extra attempt goes on after a snooze only while recovery still wants it."
@@ -77,7 +76,6 @@ EXCEPTIONS: Final = {
     ("_stopped_at", "recovery_cause"): _KEEPS_TRYING,
     ("_unroutable", "incident_record"): "Lists show the handlers that a tick has found missing.",
     ("_noted_tasks", "recovery_task"): "A flood is thinned, but not of what recovery follows.",
-    ("known_redrive", "run"): "A server asks each node whether a request has started a run there.",
     ("_written_in_future", "run"): "Only the run knows when it scheduled a task that it has sent.",
     ("_redriving_until", "run"): "A strict lane must know whether a run may yet send its letters.",
     ("_overrules_until", "run"): _OVERRULES,
@@ -103,9 +101,6 @@ _DELETES_TASKS: Final = "_delete_tasks"
 """The one function that deletes tasks, and their rows in the tables of higher layers too."""
 
 _INSTALLERS: Final = ("upgrade/", "install.sql", "tables.sql")
-_RETIRED_WORD: Final = "canary"
-# The columns of released tables keep their names, and so do the functions that have gone.
-_WITH_RELEASED_NAMES: Final = ("tables.sql", "upgrade/adopt.sql", "base/own.sql")
 
 
 @dataclass(frozen=True)
@@ -137,7 +132,6 @@ def problems(
     """Yield what is wrong with the files of sql/, which are given by their paths in it."""
     definitions: list[_Definition] = []
     for file, text in texts.items():
-        yield from _retired_words(file, text)
         if (layer := _layer(file)) is not None:
             definitions += _definitions(file, layer, text)
         elif not file.startswith(_INSTALLERS):
@@ -172,7 +166,7 @@ def _upward_uses(
                     continue
                 unused.discard(pair := (user.name.name, name.name))
                 verb = "writes" if name.name in user.writes else "uses"
-                if pair not in exceptions or verb == "writes" or home.file.startswith("compat/"):
+                if pair not in exceptions or verb == "writes":
                     yield f"{user.file}:{line}: {pair[0]} {verb} {pair[1]} of {home.file}, above it"
     for user_name, used in sorted(unused):
         yield f"sql_layers.py:1: {user_name} needs no exception for {used}"
@@ -206,13 +200,6 @@ def _repeated_names(definitions: list[_Definition]) -> Iterator[str]:
         first = files.setdefault(name := each.name.name, each.file)
         if name.startswith("_") and first.split("/")[0] != each.file.split("/")[0]:
             yield f"{each.file}:{each.uses[each.name]}: {name} is also a name in {first}"
-
-
-def _retired_words(file: str, text: str) -> Iterator[str]:
-    for number, line in enumerate(text.splitlines(), 1):
-        is_name = file in _WITH_RELEASED_NAMES and not line.lstrip().startswith("--")
-        if _RETIRED_WORD in line.lower() and not is_name and not file.startswith("compat/"):
-            yield f'{file}:{number}: the word "{_RETIRED_WORD}" belongs in compat/'
 
 
 def _definitions(file: str, layer: int, text: str) -> Iterator[_Definition]:

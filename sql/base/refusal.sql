@@ -104,3 +104,18 @@ begin
   ) is true;
 end
 $$;
+
+-- Raises RD004, saying that something was paused or has halted since the caller looked. stop is the audit's row of
+-- that.
+create or replace function rdq._refuse_newer_stop(stop rdq.audit) returns void
+language plpgsql
+as $$
+begin
+  raise sqlstate 'RD004' using
+    column = 'seen_at',
+    message = format('since you looked, it %s%s; nothing was changed',
+      case when stop.action like 'halt%' then 'has halted' else 'was paused by ' || stop.actor end,
+      ' (' || rdq._clip(stop.reason, 200) || ')'),
+    hint = 'Look at it again, and then decide.';
+end
+$$;

@@ -69,23 +69,3 @@ $$;
 comment on function rdq.known_tasks(uuid[]) is
 'Returns those of the ids that belong to a task. With it, the server finds the tasks of an `Idempotency-Key` that was
 stored with its quotes. Errors: RD007.';
-
-create or replace function rdq.known_redrive(role text, request_id text) returns boolean
-language plpgsql stable security definer
-set search_path = pg_catalog, pg_temp
-set enable_seqscan = off
-set plan_cache_mode = force_generic_plan
-as $$
-begin
-  perform rdq._require_anywhere('server');
-  return exists (
-    select
-    from rdq.run r
-    where r.request_hash = sha256(convert_to(quote_literal(role collate "C") || request_id collate "C", 'UTF8'))
-  );
-end
-$$;
-
-comment on function rdq.known_redrive(text, text) is
-'Tells whether a role has started a run with this `request_id`. It serves the same purpose as `rdq.known_tasks`.
-Errors: RD007.';

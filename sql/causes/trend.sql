@@ -6,15 +6,7 @@
 -- folding changes only what an answer costs: a row for each hour and cause, however many tasks died.
 
 create or replace function rdq.dead_letter_trends(
-  queue text default null,
-  handler text default null,
-  error_type text default null,
-  error_class text default null,
-  dead_reason text default null,
-  fingerprint text default null,
-  since timestamptz default null,
-  until timestamptz default null,
-  fingerprints text[] default null,
+  filter jsonb default '{}',
   bucket interval default '1 hour',
   group_by text default 'fingerprint',
   max_rows integer default 100
@@ -38,11 +30,12 @@ set jit = off
 set plan_cache_mode = force_custom_plan
 as $$
   select
-    rdq._check_count('max_rows', max_rows), rdq._check_fingerprints(rdq._pasted_fingerprints(fingerprints) collate "C"),
-    rdq._check_choice('group_by', group_by, '{fingerprint,queue,code_version}');
+    rdq._check_count('max_rows', max_rows), rdq._check_choice('group_by', group_by, '{fingerprint,queue,code_version}');
 
   with span as materialized (
-    select s.* from rdq._trend_buckets(since, until, bucket) s
+    select f.checked, s.*
+    from rdq._trend_filter(filter) f (checked)
+    cross join lateral rdq._trend_buckets(rdq._bound(f.checked, 'since'), rdq._bound(f.checked, 'until'), bucket) s
   ),
   point as (
     select
@@ -55,10 +48,7 @@ as $$
       min(c.handler) filter (where group_by collate "C" = 'fingerprint') as handler,
       min(c.error_type) filter (where group_by collate "C" = 'fingerprint') as error_type
     from span s
-    cross join lateral rdq._death_counts(
-      rdq._redrivable(rdq._visible(rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, null, null))),
-      rdq._pasted_fingerprints(fingerprints) collate "C", s.since_at, s.since_at + s.buckets * bucket
-    ) c
+    cross join lateral rdq._death_counts(s.checked, s.since_at, s.since_at + s.buckets * bucket) c
     group by 1, 2
   ),
   line as (
@@ -83,16 +73,14 @@ as $$
   order by l.growing desc, l.total desc, l.name;
 $$;
 
-comment on function rdq.dead_letter_trends(
-  text, text, text, text, text, text, timestamptz, timestamptz, text[], interval, text, integer
-) is
+comment on function rdq.dead_letter_trends(jsonb, interval, text, integer) is
 'Counts deaths over time, with a row for each cause, queue or code version. Deaths count for 90 days, even if their dead
-letters are redriven or purged; a task that died twice counts twice. Growing rows come first, then the largest. The
-filter is that of `rdq.dead_letters`. A cancel is no failure, so it counts only if `dead_reason` is `CANCELLED`.
+letters are redriven or purged; a task that died twice counts twice. Growing rows come first, then the largest. A
+cancel is no failure, so it counts only if `dead_reason` is `CANCELLED`.
 
-- `since` and `until` are widened to whole buckets, of which there may be 1,000. The defaults are those of
-  `rdq.dlq_timeline`.
-- `fingerprints`: only these causes, each with all 16 digits
+- `filter`: that of `rdq.dlq_list`, with the keys `queue`, `handler`, `error_type`, `error_class`, `dead_reason`,
+  `fingerprint`, `fingerprints`, `cause`, `since` and `until`. The times are widened to whole buckets, of which there
+  may be 1,000, and their defaults are those of `rdq.dlq_timeline`.
 - `bucket`: 1, 2, 3, 4, 6, 8 or 12 hours, or 1 day
 - `group_by`: `fingerprint`, `queue` or `code_version`. Its value is the `name` of a row.
 
@@ -101,6 +89,24 @@ filter is that of `rdq.dead_letters`. A cancel is no failure, so it counts only 
 and not all of these were redriven or purged, and `cut` if there are more rows than `max_rows`.
 
 Errors: RD001, RD002, RD003, RD007.';
+
+-- Reads the filter of a trend. Refuses (RD002) a key that the rows of rdq.death_count cannot be tested for.
+create or replace function rdq._trend_filter(filter jsonb) returns jsonb
+language plpgsql stable
+as $$
+declare
+  counted constant text[] :=
+    '{queue,handler,error_type,error_class,dead_reason,fingerprint,fingerprints,cause,since,until}';
+  checked constant jsonb := rdq._visible_filter(filter);
+begin
+  if checked - counted <> '{}' then
+    raise sqlstate 'RD002' using
+      message = format('deaths are not counted by %s', (select min(k.key) from jsonb_object_keys(checked - counted) k (key))),
+      hint = 'Leave it out, or call rdq.dlq_timeline, which counts the letters that are still dead.';
+  end if;
+  return rdq._redrivable(checked);
+end
+$$;
 
 -- Returns when the first bucket of a time range starts, and the number of buckets. Refuses (RD002) a bucket shorter
 -- than an hour, and more than 1,000 buckets.
@@ -161,7 +167,7 @@ end
 $$;
 
 -- Returns the rows of rdq.death_count in a time range that match a filter, in the queues that the caller may see.
-create or replace function rdq._death_counts(filter jsonb, fingerprints text[], since_at timestamptz, before_at timestamptz)
+create or replace function rdq._death_counts(filter jsonb, since_at timestamptz, before_at timestamptz)
 returns setof rdq.death_count
 language plpgsql stable
 set enable_seqscan = off
@@ -174,7 +180,7 @@ as $$
 declare
   queues constant text[] :=
     coalesce(rdq._queues_within(filter, rdq._queue_patterns('viewer')), array(select q.queue from rdq.queue q));
-  cause constant text := filter ->> 'fingerprint';
+  cause constant text := rdq._only_fingerprint(filter);
 begin
   return query
   select c.*
@@ -191,7 +197,7 @@ begin
     select c.* from rdq.death_count c where cause is null and c.queue = q.queue and not c.folded and c.last_at >= since_at
     offset 0
   ) c
-  where c.last_at < before_at and (fingerprints is null or c.fingerprint = any (fingerprints))
+  where c.last_at < before_at
     and rdq._cause_matches(filter, c.queue, c.handler, c.error_type, c.error_class, c.reason, c.fingerprint);
 end
 $$;

@@ -133,20 +133,6 @@ comment on function rdq.callbacks_by_protocol(text[], text[]) is
 'Gives a runner the endpoints of the queues that have one of the `protocols`: `http` or `grpc`. Null `queues` means every
 queue in which the caller may work. Errors: RD001, RD002, RD007.';
 
-create or replace function rdq.callbacks(queues text[])
-returns table (queue text, handler text, url text, timeout interval, headers jsonb, secret text, response_rules jsonb)
-language plpgsql stable security definer
-set search_path = pg_catalog, pg_temp
-as $$
-begin
-  return query select * from rdq.callbacks_by_protocol(queues, '{http}');
-end
-$$;
-
-comment on function rdq.callbacks(text[]) is
-'Returns the HTTP endpoints of the queues, as `rdq.callbacks_by_protocol` does. A runner that knows only HTTP thus releases
-the tasks of other endpoints, instead of failing them. Errors: RD001, RD002, RD007.';
-
 -- Returns the protocol of an endpoint: http or grpc.
 create or replace function rdq._protocol(url text) returns text
 language sql immutable

@@ -14,20 +14,23 @@ comment on function rdq.pause_queue(text, text) is
 'Stops workers from claiming tasks of the queue. Running tasks continue, new tasks are accepted, and deadlines
 still apply. Runners give back the tasks that they have claimed ahead. Errors: RD001, RD007, RD010.';
 
-create or replace function rdq.resume_queue(queue text, reason text default null) returns void
+create or replace function rdq.resume_queue(queue text, reason text default null, seen_at timestamptz default null)
+returns void
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 as $$
 begin
   perform rdq._require('operator', queue);
-  perform rdq._set_pause(queue, false, reason);
+  perform rdq._set_pause(queue, false, reason, seen_at);
   perform rdq._wake_workers(array[queue]);
 end
 $$;
 
-comment on function rdq.resume_queue(text, text) is
-'Lets workers claim tasks of a paused queue again. It wakes them, unless the queue''s `notify` is false. Errors: RD001,
-RD004 (`rdq-runner cluster drain` is moving its tasks), RD007, RD010.';
+comment on function rdq.resume_queue(text, text, timestamptz) is
+'Lets workers claim tasks of a paused queue again. It wakes them, unless the queue''s `notify` is false. With `seen_at`,
+the time at which you looked, it refuses to end a pause that began later.
+
+Errors: RD001, RD004 (paused after `seen_at`, or `rdq-runner cluster drain` is moving its tasks), RD007, RD010.';
 
 -- Wakes the workers of those queues whose notify is on.
 create or replace function rdq._wake_workers(queues text[]) returns void
@@ -37,8 +40,9 @@ as $$
 $$;
 
 -- Pauses or resumes a queue. If that changes anything, it writes a row of the audit, and tells workers that have claimed ahead
--- of a pause.
-create or replace function rdq._set_pause(queue text, pause boolean, reason text) returns void
+-- of a pause. Refuses (RD004) if the queue was paused after seen_at.
+create or replace function rdq._set_pause(queue text, pause boolean, reason text, seen_at timestamptz default null)
+returns void
 language plpgsql
 set lock_timeout = '5s'
 as $$
@@ -49,6 +53,14 @@ begin
   -- Not "for update", which would wait for producers that hold the key of this row.
   select q.* into before from rdq.queue q where q.queue = _set_pause.queue collate "C" for no key update;
   after := rdq._queue(queue);
+  -- The check follows the lock, so of two calls at the same moment the second waits, and then sees the first's pause.
+  if seen_at is not null then
+    perform rdq._refuse_newer_stop(a)
+    from rdq.audit a
+    where a.queue = _set_pause.queue collate "C" and a.at > seen_at and a.action = 'pause_queue'
+    order by a.at desc
+    limit 1;
+  end if;
   after.paused_at := case when pause then coalesce(before.paused_at, clock_timestamp()) end;
   after.pause_reason := case when pause then rdq._clip_message(reason) end;
   after := rdq._keep_drain(before, after, reason);

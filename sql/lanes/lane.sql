@@ -36,8 +36,13 @@ does that for all of them. The change applies at once; tasks that are running co
 
 Errors: RD001, RD002, RD007, RD010.';
 
-create or replace function rdq.pause_lane(queue text, lane text, reason text default null, until timestamptz default null)
-returns void
+create or replace function rdq.pause_lane(
+  queue text,
+  lane text,
+  reason text default null,
+  until timestamptz default null,
+  seen_at timestamptz default null
+) returns void
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 as $$
@@ -48,6 +53,7 @@ begin
       message = format('until is %s', until),
       hint = 'Give a time in the future, or null to pause the lane until it is resumed.';
   end if;
+  perform rdq._check_lane_seen(queue, lane, seen_at) where seen_at is not null;
   perform rdq._change_lane('pause_lane', queue, lane, jsonb_build_object(
     'paused_until', coalesce(until, 'infinity'), 'pause_reason', rdq._clip_message(reason)
   ), reason);
@@ -55,11 +61,19 @@ begin
 end
 $$;
 
-comment on function rdq.pause_lane(text, text, text, timestamptz) is
+comment on function rdq.pause_lane(text, text, text, timestamptz, timestamptz) is
 'Stops workers from claiming tasks of one lane. That lasts until it is resumed or the time `until` has come. Running
-tasks continue, new tasks are accepted, and deadlines still apply. Errors: RD001, RD002, RD007, RD010.';
+tasks continue, new tasks are accepted, and deadlines still apply. With `seen_at`, the time at which you looked, it
+refuses to replace a pause that began later.
 
-create or replace function rdq.resume_lane(queue text, lane text, reason text default null) returns void
+Errors: RD001, RD002, RD004 (paused after `seen_at`), RD007, RD010.';
+
+create or replace function rdq.resume_lane(
+  queue text,
+  lane text,
+  reason text default null,
+  seen_at timestamptz default null
+) returns void
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 as $$
@@ -67,6 +81,7 @@ declare
   was text;
 begin
   perform rdq._require('operator', queue), rdq._check_named_lane(queue, lane);
+  perform rdq._check_lane_seen(queue, lane, seen_at) where seen_at is not null;
   was := (rdq._lane_block(rdq._queue(queue), rdq._lane_id(queue, lane))).blocked_by;
   perform rdq._change_lane('resume_lane', queue, lane, '{"paused_until": null, "pause_reason": null}', reason);
   perform rdq._close_breaker(queue, lane, reason);
@@ -78,14 +93,33 @@ begin
 end
 $$;
 
-comment on function rdq.resume_lane(text, text, text) is
+comment on function rdq.resume_lane(text, text, text, timestamptz) is
 'Ends the pause of a lane, and closes its circuit breaker if that is open. The lane then runs at full speed at once,
 without probes.
 
 If the lane is neither paused nor stopped by its breaker, but waits for the handler of a cancelled or timed-out task,
 it stops waiting. Use that for a handler that hangs.
 
-Errors: RD001, RD002, RD007, RD010.';
+With `seen_at`, the time at which you looked, it refuses to end a pause that began later.
+
+Errors: RD001, RD002, RD004 (paused after `seen_at`), RD007, RD010.';
+
+-- Locks a lane, and refuses (RD004) if it was paused after seen_at. The check follows the lock, so of two calls at the
+-- same moment the second waits, and then sees the first's pause.
+create or replace function rdq._check_lane_seen(queue text, lane text, seen_at timestamptz) returns void
+language plpgsql
+as $$
+begin
+  -- An empty change, made only to lock the lane.
+  perform rdq._change_lane('pause_lane', queue, lane, '{}', null);
+  perform rdq._refuse_newer_stop(a)
+  from rdq.audit a
+  where a.queue = _check_lane_seen.queue collate "C" and a.at > seen_at and a.action = 'pause_lane'
+    and a.filter = rdq._lane_filter(lane)
+  order by a.at desc
+  limit 1;
+end
+$$;
 
 -- Applies changes, a JSON object of columns and values, to a lane's row in rdq.lane. The row is deleted if no setting
 -- is left. Gives the lane a turn, so that claims notice, and writes a row of the audit if anything has changed.

@@ -42,10 +42,8 @@ begin
     filter := filter || jsonb_build_object('task_ids', array(select distinct unnest(task_ids) order by 1));
   end if;
   filter := filter
-    || rdq._filter(
-      queue, filter ->> 'handler', filter ->> 'error_type', filter ->> 'error_class', filter ->> 'dead_reason',
-      filter ->> 'fingerprint', rdq._bound(filter, 'since'), rdq._bound(filter, 'until')
-    )
+    || rdq._read_failure_keys(filter)
+    || jsonb_strip_nulls(jsonb_build_object('since', rdq._bound(filter, 'since'), 'until', rdq._bound(filter, 'until')))
     || rdq._read_cause(queue, filter ->> 'cause', filter -> 'fingerprints');
   perform rdq._check_conditions(filter);
   for warning in select w.warning from rdq._field_warnings(filter) w where filter ? 'where' loop
@@ -98,33 +96,28 @@ begin
 end
 $$;
 
--- Builds a filter from the separate parameters of older functions; newer keys get no parameter here. Refuses (RD002) a
--- filter that can never match, for example because a class is misspelt.
-create or replace function rdq._filter(
-  queue text,
-  handler text,
-  error_type text,
-  error_class text,
-  dead_reason text,
-  fingerprint text,
-  since timestamptz,
-  until timestamptz
-) returns jsonb
+-- Checks the keys of a filter that describe a failure, and returns error_type and fingerprint in their normal form.
+-- Refuses (RD002) a filter that can never match, for example because a class is misspelt.
+create or replace function rdq._read_failure_keys(filter jsonb) returns jsonb
 language plpgsql stable
 as $$
+declare
+  handler constant text := filter ->> 'handler';
+  error_type constant text := filter ->> 'error_type';
+  dead_reason constant text := filter ->> 'dead_reason';
+  print constant text := rdq._pasted_fingerprint(filter ->> 'fingerprint');
 begin
-  fingerprint := rdq._pasted_fingerprint(fingerprint);
-  perform rdq._check_class('error_class', error_class);
+  perform rdq._check_class('error_class', filter ->> 'error_class');
   if dead_reason is not null and dead_reason collate "C" <> all (rdq._dead_reasons()) then
     raise sqlstate 'RD002' using
       message = format('dead_reason is unknown: %s', left(dead_reason, 60)),
       hint = 'The reasons are ' || array_to_string(rdq._dead_reasons(), ', ') || '.';
   end if;
-  if fingerprint is not null and fingerprint collate "C" !~ '^[0-9a-f]{16}$' and not rdq._is_shortened(fingerprint)
-    and not exists (select from rdq.dead d where d.fingerprint = _filter.fingerprint collate "C")
+  if print is not null and print collate "C" !~ '^[0-9a-f]{16}$' and not rdq._is_shortened(print)
+    and not exists (select from rdq.dead d where d.fingerprint = print collate "C")
   then
     raise sqlstate 'RD002' using
-      message = format('fingerprint is not valid: %s', left(fingerprint, 60)),
+      message = format('fingerprint is not valid: %s', left(print, 60)),
       hint = 'A fingerprint has 16 hexadecimal digits. To look at dead letters, give at least the first 4.';
   end if;
   if handler is not null then
@@ -135,10 +128,7 @@ begin
       message = format('error_type has %s characters', length(error_type)),
       hint = 'Give a glob of at most 1000.';
   end if;
-  return jsonb_strip_nulls(jsonb_build_object(
-    'queue', queue, 'handler', handler, 'error_type', rdq._from_chat(error_type), 'error_class', error_class,
-    'dead_reason', dead_reason, 'fingerprint', fingerprint, 'since', since, 'until', until
-  ));
+  return jsonb_strip_nulls(jsonb_build_object('error_type', rdq._from_chat(error_type), 'fingerprint', print));
 end
 $$;
 

@@ -84,8 +84,7 @@ begin
 end
 $$;
 
--- The conditions of _matches() that also apply to rows of rdq.death_count. No key is added here: they are the
--- parameters of rdq.dead_letter_trends.
+-- The conditions of _matches() that also apply to rows of rdq.death_count. _trend_filter() lists their keys.
 create or replace function rdq._cause_matches(
   filter jsonb, queue text, handler text, error_type text, error_class text, reason text, fingerprint text
 ) returns boolean
@@ -122,9 +121,6 @@ return rdq._cause_matches(
   and (filter -> 'task_ids' is null or letter.task_id = any (rdq._task_ids(filter)))
   and (patterns is null or letter.queue like any (patterns))
   and (filter ->> 'lane' is null or letter.lane_id = rdq._lane_id(letter.queue, filter ->> 'lane'))
-  -- A filter with the key "selection" matches nothing. Only a call of revision 7 that is still running during an
-  -- upgrade can have it, and it stands for a list of ids that this function does not read.
-  and not filter ? 'selection'
   -- The test of task_id is for _check_conditions(), which passes a letter of nulls: FIELD=(absent) would match that.
   and (not filter ? 'where'
     or (letter.task_id is not null and rdq._document(letter.task_id) @@ rdq._where_path(filter ->> 'where')) is true);

@@ -4,8 +4,17 @@
 -- subselects that do not depend on the row, so they are read once for each query.
 
 create or replace view rdq.queues with (security_barrier) as
-select q.*, e.targets -> 'on_dead' as on_dead, e.targets -> 'on_event' as on_event
+select
+  q.*, e.targets -> 'on_dead' as on_dead, e.targets -> 'on_event' as on_event,
+  o.settings ->> 'dedupe_while' as dedupe_while,
+  nullif(o.settings -> 'recover', 'null') as recover,
+  nullif(o.settings -> 'handlers', 'null') as handlers
 from rdq.queue q
+left join lateral (
+  select (select d.settings from rdq._setting_defaults d) || coalesce(jsonb_object_agg(s.setting, s.value), '{}')
+  from rdq.queue_setting s
+  where s.queue = q.queue and s.setting in ('dedupe_while', 'recover', 'handlers')
+) o (settings) on true
 left join lateral (
   select jsonb_object_agg(s.setting, s.target) from rdq.event_target s where s.queue = q.queue and s.target is not null
 ) e (targets) on true
@@ -16,8 +25,7 @@ comment on view rdq.queues is
 'The queues and their settings. A null `ladder`, `handler_timeout` or `give_up_after` means none; a null
 `keep_succeeded` or `keep_dead` means for ever. A null `max_running`, `lane_max_running`, `lane_per_second` or
 `breaker` means no such limit; a null `lane_burst` is a tenth of the rate, rounded up. A null `on_dead` or `on_event`
-means no such events. Settings without a column here, such as `dedupe_while` and `recover`, are in
-`rdq.queue_settings`.';
+means no such events. `rdq.queue_settings` has the same as one JSON object.';
 
 create or replace view rdq.queue_settings with (security_barrier) as
 select

@@ -101,15 +101,7 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
-  -- If the setting rdq.why has this task's id, return the rows of why() instead. The command line and the server use
-  -- this detour: a role whose privileges were granted by hand may be allowed to execute this older function, but not
-  -- why(). Both check the same capability.
-  if current_setting('rdq.why', true) = task_id::text then
-    perform set_config('rdq.why', '', true);
-    return query select w.code, w.next_attempt_at, to_jsonb(w) from rdq.why(task_id) w;
-  else
-    return query select h.* from rdq._holds_of(rdq._task(task_id, 'viewer')) h;
-  end if;
+  return query select h.* from rdq._holds_of(rdq._task(task_id, 'viewer')) h;
 end
 $$;
 
@@ -130,8 +122,7 @@ and `runner`. If a worker has given the task back, `release_reason` in the row `
 If it has snoozed, `snooze` there has the `reason`, the `count` so far, how many are `left`, and its `give_up_at`. The
 row `order` has the same for the first task of the lane, while that one snoozes.
 
-`rdq.why` answers for every state. A role that may execute only this function gets those rows too: while the setting
-`rdq.why` has the task''s id, the next call returns them, with all their columns in `detail`.
+`rdq.why` answers for every state.
 
 Errors: RD003.';
 
