@@ -24,7 +24,7 @@ _WORST_FIRST: Final = (
 # Quoted text is skipped: it is somebody's name for a lane.
 _COMMAND: Final = re.compile(
     r"'[^']*'|(rdq-runner (?:apply|audit|causes|doctor|retries|retry-now|run"
-    r"|(?:dlq|lane|purge|queue|recovery|redrive|runs|task) (?!import)[a-z]+)\b(?! --all-nodes))"
+    r"|(?:dlq|lane|queue|recovery|runs|task) (?!import)[a-z]+)\b(?! --all-nodes))"
 )
 
 

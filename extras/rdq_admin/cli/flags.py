@@ -40,7 +40,7 @@ _REMARKS: Final = {
     "redrive_id": "Give its run id.",
     "since": "Such as 2h, 14:00, today, 2026-01-31T18:00:00Z.",
     "request_id": "With a filter, give --until too.",
-    "slow_start": " [default: if it asks, patches, or reads --ids-from]",
+    "slow_start": " [default: slow-start]",
 }
 
 COUNTED_FILTERS: Final = tuple(name for name in OF_TRENDS if name not in LISTS)

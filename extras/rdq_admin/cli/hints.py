@@ -12,7 +12,7 @@ _REWRITES: Final = {
     r"allow_pending => true": "--allow-pending",
     r"since => '-infinity'": "--since 1970-01-01",
     r" To list the queues: select queue from rdq\.queues;": "\nTo list them: rdq-runner queue list",
-    r"select \* from rdq\.(redrive|purge|token)s;": r"rdq-runner \1 list",
+    r"select \* from rdq\.tokens;": "rdq-runner token list",
     r"select \* from rdq\.runs;": "rdq-runner runs list",
     r"select \* from rdq\.doctor\(\);": "rdq-runner doctor",
     rf"select \* from rdq\.causes where queue = '{_NAME}';": r"rdq-runner causes --queue \1",

@@ -15,7 +15,7 @@ from rdq_admin.operations.parsing.pairs import conflicts
 _OVERRIDABLE: Final = frozenset(
     {"--actor", "--reason", "--limit", "--batch", "--bucket", "--interval", "--port"}
     | {"--timeout", "--lock-timeout", "--wait", "--max-attempts", "--content-type"}
-    | {"--per-second", "--spread", "--canary", "--halt-at", "--halt-min"}
+    | {"--per-second", "--spread"}
 )
 # The same holds for the settings, which have an environment variable, except for these.
 _NOT_OVERRIDABLE: Final = frozenset({"--config", "--handlers"})

@@ -29,8 +29,8 @@ Connect = Callable[[], psycopg.Connection[Any]]
 
 # rdq's SQLSTATEs for a queue, and for a task or redrive, that does not exist.
 _NOT_FOUND: Final = frozenset({"RD001", "RD003"})
-# The role lacks the capability, its direct grants lack the function, or the schema does.
-_NOT_CALLABLE: Final = frozenset({"RD007", "42501", "42883"})
+# The role lacks a capability for this queue, or for all queues.
+_NOT_PERMITTED: Final = frozenset({"RD007", "42501"})
 # For each transaction and not for the session, which a pooler may give to others.
 _SETTINGS: Final = "select set_config('timezone', 'UTC', true)"
 _AS_ACTOR: Final = f"{_SETTINGS}, set_config('rdq.actor', %(actor)s, true)"
@@ -114,12 +114,12 @@ class CommandSession:
         with self.transaction():
             return self._execute(statement)
 
-    def rows_if_callable(self, statement: Statement) -> list[Row]:
-        """Like `rows`, but none if the role may not call the function, or the schema lacks it."""
+    def rows_if_permitted(self, statement: Statement) -> list[Row]:
+        """Like `rows`, but none if the role lacks the capability for it."""
         try:
             return self.rows(statement)
         except psycopg.Error as error:
-            if error.sqlstate not in _NOT_CALLABLE:
+            if error.sqlstate not in _NOT_PERMITTED:
                 raise
             return []
 

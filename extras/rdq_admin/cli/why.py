@@ -5,30 +5,12 @@ from shutil import get_terminal_size
 from uuid import UUID
 
 import click
-from psycopg.errors import InsufficientPrivilege
 
 from rdq_admin.cli.output.results import say
 from rdq_admin.cli.output.tables import broken
 from rdq_admin.cli.session import CommandSession, Row
-from rdq_admin.operations import queries
 from rdq_admin.operations.wording.waiting import advice
 from rdq_runner.text.terminal import visible
-
-
-def reasons(session: CommandSession, task_id: UUID) -> list[Row]:
-    """Return the rows of ``rdq.why``, also to a role with direct grants that are older."""
-    try:
-        return session.query("why", task_id=task_id)
-    except InsufficientPrivilege:
-        return session.rows(queries.why_through_why_waiting(task_id))
-
-
-def reasons_if_permitted(session: CommandSession, task_id: UUID) -> list[Row]:
-    """Return `reasons`, or none to a role with direct grants that may only show the task."""
-    try:
-        return reasons(session, task_id)
-    except InsufficientPrivilege:
-        return []
 
 
 def explain(rows: Iterable[Row]) -> None:
@@ -46,7 +28,7 @@ def explain(rows: Iterable[Row]) -> None:
 
 def mention(session: CommandSession, task_id: UUID) -> None:
     """Say on stderr how a task stands, beside the result of a command that shows it."""
-    rows = reasons_if_permitted(session, task_id)
+    rows = session.query("why", task_id=task_id)
     click.echo(err=True)
     for reason in rows:
         say(reason["summary"])

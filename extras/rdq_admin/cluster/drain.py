@@ -16,6 +16,7 @@ from rdq_admin.cluster.findings import Settings, differences, owners, settings
 from rdq_admin.cluster.nodes import Node
 from rdq_admin.cluster.rights import closing_statement, obstacles_to_moving_shards, owner_if_other
 from rdq_runner.database import conninfo
+from rdq_runner.database.version import REVISION
 
 Connection = psycopg.Connection[Any]
 
@@ -43,16 +44,6 @@ order by q.queue"""
 _UNFINISHED: Final = """
 select queue from rdq.queue_stats
 where queue = any (%s) and due + scheduled + in_flight + dead > 0"""
-
-_CAN_SAVE: Final = "select 1 where to_regclass('rdq.saved_value') is not null"
-_HAS_SAVED: Final = "select 1 from rdq.saved_value limit 1"
-
-_KNOWS_POLICIES: Final = "select 1 where to_regproc('rdq.declare_policies') is not null"
-_HAS_MARKS: Final = """
-select 1 from rdq.attempt a
-where a.queue = any (%s) and a.detail ?| rdq._mark_keys()
-  and not exists (select from rdq.attempt s where s.task_id = a.task_id and s.outcome = 'SUCCEEDED')
-limit 1"""
 
 _INTAKES: Final = "select queue from rdq.source where queue = any (%s) order by queue"
 
@@ -112,6 +103,22 @@ class _Drain:
             if owner := owner_if_other(db, table):
                 raise DrainError(f'{name}: connect as "{owner}", the role that owns rdq')
 
+    def check_revisions(self) -> None:
+        """Refuse nodes of different revisions, because one could drop what another has stored."""
+        found = {
+            name: revision
+            for name, db in self.nodes.items()
+            for (revision,) in db.execute("select rdq.revision()")
+        }
+        needed = max(REVISION, *found.values())
+        problems = [
+            f"{name} has revision {revision}, and the drain needs {needed}: upgrade its rdq"
+            for name, revision in found.items()
+            if revision != needed
+        ]
+        if problems:
+            raise DrainError("\n".join(problems))
+
     def queues(self, *, keep_shards: bool) -> list[str]:
         """Return the queues that may have tasks to move."""
         rows = self.old.execute(_QUEUES, [self.source]).fetchall()
@@ -142,11 +149,6 @@ class _Drain:
             its_queues = queues if name == self.source else coming
             rows = db.execute("select rdq._drain_obstacles(%s, %s)", [self.source, its_queues])
             problems += [f"{name}: {problem}" for (problem,) in rows]
-        if (older := self._older(_CAN_SAVE)) and self.old.execute(_HAS_SAVED).rowcount:
-            problems += [f"{name} would drop checkpoints: upgrade its rdq" for name in older]
-        if (older := self._older(_KNOWS_POLICIES)) and self._needs_patience(queues):
-            ignored = "policies of handlers, busy failures and progress"
-            problems += [f"{name} would ignore {ignored}: upgrade its rdq" for name in older]
         if self.front and not keep_shards:
             problems += obstacles_to_moving_shards(self.front, self.source)
         if problems:
@@ -238,18 +240,6 @@ class _Drain:
                 [self.source],
             )
 
-    def _older(self, probe: str) -> list[str]:
-        """Return the nodes that lack something which the old node's schema has."""
-        lacking = [name for name, db in self.nodes.items() if not db.execute(probe).rowcount]
-        return [] if self.source in lacking else lacking
-
-    def _needs_patience(self, queues: Sequence[str]) -> bool:
-        """Whether these queues have a policy of a handler, or a task with a marked attempt."""
-        has_policy = any(
-            s.kind in state.POLICIES and s.queue in queues for s in state.read(self.old)
-        )
-        return has_policy or bool(self.old.execute(_HAS_MARKS, [queues]).rowcount)
-
     def _batches(self, queues: Sequence[str]) -> Iterator[tuple[str, list[UUID]]]:
         page: dict[str, object] = {"after": None, "queues": queues, "batch": BATCH}
         while rows := self.old.execute(_TASKS, page).fetchall():
@@ -317,6 +307,7 @@ def drain(
         nodes = {node.name: session(node.name, node.dsn) for node in (source, *others)}
         steps = _Drain(source.name, nodes, front, wait_seconds, report)
         steps.check_owner()
+        steps.check_revisions()
         queues = steps.queues(keep_shards=keep_shards)
         steps.check(queues, keep_shards=keep_shards)
         shards = [] if front is None or keep_shards else _plan(front, source.name)

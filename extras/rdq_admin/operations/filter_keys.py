@@ -104,4 +104,4 @@ OF_TRENDS: Final = (
     *("queue", "handler", "error_type", "error_class", "dead_reason", "fingerprint"),
     *("fingerprints", "since", "until"),
 )
-"""These are parameters of ``rdq.dead_letter_trends``, which is released and so gains no others."""
+"""What ``rdq.dead_letter_trends`` takes. The counts of deaths have no other columns."""

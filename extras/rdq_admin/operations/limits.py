@@ -1,15 +1,10 @@
-"""Defaults and limits that SQL decides, and that the front ends show or check beforehand.
+"""Limits that SQL decides, and that the front ends show or check beforehand.
 
 Help texts and forms need them without a connection. A test holds each against the database.
 """
 
 from typing import Final
 
-HALT_AT: Final = 0.5
-HALT_MIN: Final = 20
-"""By default, a bulk redrive halts when this share has died again, of at least so many tasks."""
-
-MOST_ON_TRIAL: Final = 1000
 LEAST_PER_SECOND: Final = 0.001
 MOST_PER_SECOND: Final = 1_000_000
 MOST_PATCH_LEVELS: Final = 32
@@ -25,4 +20,4 @@ LONGEST_TERM: Final = 240
 
 LANE_SETTINGS: Final = ("max_running", "per_second", "burst", "quantum", "weight")
 NOT_SETTINGS: Final = frozenset({"queue", "paused_at", "pause_reason", "created_at"})
-"""The other columns of `queries.SETTINGS` are the settings of a queue."""
+"""The other columns of ``rdq.queues`` are the settings of a queue."""

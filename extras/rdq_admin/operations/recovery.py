@@ -12,12 +12,6 @@ FILTERS: Final = ("queue", "cause", "fingerprint", "fingerprints", "lane", "hand
 MOST_ADVISED: Final = 100
 """Advice costs far more than a row of a list, so that of a thousand causes would time out."""
 
-MAY_ADVISE: Final = Statement(
-    "select true as may where has_function_privilege("
-    "to_regprocedure('rdq.cause_advice(text, text[], text)'), 'execute')"
-)
-"""Has a row if `advice` works: not on an older schema, or with grants that were made by hand."""
-
 _CAUSES: Final = (
     "jsonb_to_recordset(%(causes)s::jsonb) c (place integer, queue text, fingerprints text[])"
 )
@@ -28,27 +22,24 @@ def advice(causes: Sequence[Mapping[str, Any]], lane: object) -> Statement:
     return _for_each(causes, lane, "rdq.cause_advice(c.queue, c.fingerprints, %(lane)s)")
 
 
-def advised_causes(filters: Arguments, may_advise: bool, **paging: object) -> Statement:
+def advised_causes(filters: Arguments, **paging: object) -> Statement:
     """Return ``rdq.causes`` with `latest_error` and `advice`.
 
-    These are null without the right, and after the first `MOST_ADVISED` rows.
+    These are null after the first `MOST_ADVISED` rows.
     """
     causes = filtered("causes", filters, **paging)
-    arguments, added = causes.arguments, "select null as latest_error, null as advice"
-    if may_advise:
-        arguments = {**arguments, "lane": filters.get("lane")}
-        added = (
-            "select (array_remove(array_agg(a.latest_error), null))[1] as latest_error,"
-            " coalesce(json_agg(a), '[]') as advice"
-            " from rdq.cause_advice(c.queue, c.fingerprints, %(lane)s) a"
-        )
+    added = (
+        "select (array_remove(array_agg(a.latest_error), null))[1] as latest_error,"
+        " coalesce(json_agg(a), '[]') as advice"
+        " from rdq.cause_advice(c.queue, c.fingerprints, %(lane)s) a"
+    )
     # With "offset 0", the condition is tested before the call.
     text = (
         f"with c as materialized ({causes.text}) select * from c left join lateral ("
         f"select * from ({added} offset 0) a"
         f" where c.page in (select f.page from c f limit {MOST_ADVISED}) offset 0) a on true"
     )
-    return Statement(text, arguments, causes.name)
+    return Statement(text, {**causes.arguments, "lane": filters.get("lane")}, causes.name)
 
 
 def needs_person(rows: Sequence[Mapping[str, Any]]) -> bool:

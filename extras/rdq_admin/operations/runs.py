@@ -99,6 +99,15 @@ def listed(
     return Statement(text, values, "runs")
 
 
+def statuses(
+    verbs: Sequence[str], states: Sequence[str], max_rows: int, after: UUID | None = None
+) -> Statement:
+    """Return the `status` of each run that `listed` has."""
+    page = listed(verbs, states, max_rows, after)
+    rows = f"({page.text}) r, rdq.run_status(r.run_id) s"
+    return replace(page, text=f"select s.* from {rows} order by s.began_at desc, s.run_id desc")
+
+
 def _call(
     function: str, verb: Verb, given: Arguments, task_ids: Sequence[UUID] | None, **more: object
 ) -> Statement:

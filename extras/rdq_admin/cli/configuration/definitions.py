@@ -11,7 +11,6 @@ from psycopg.types.json import Jsonb
 
 from rdq_admin.operations.limits import LANE_SETTINGS, NOT_SETTINGS
 from rdq_admin.operations.parsing import times
-from rdq_admin.operations.queries import SETTINGS
 from rdq_runner.schema import locks
 from rdq_runner.text.storable import Json
 
@@ -48,7 +47,7 @@ class Definitions:
 
     def setting_names(self) -> list[str]:
         """Return the names of a queue's settings."""
-        columns = self._connection.execute(f"select * from {SETTINGS} limit 0").description
+        columns = self._connection.execute("select * from rdq.queues limit 0").description
         return [column.name for column in columns or () if column.name not in NOT_SETTINGS]
 
     def endpoint_names(self) -> list[str]:
@@ -74,7 +73,7 @@ class Definitions:
     def queue(self, queue: str) -> Row | None:
         """Return the settings of a queue; None if it does not exist."""
         row = self._connection.execute(
-            f"select to_json(q) from {SETTINGS} where q.queue = %s", [queue]
+            "select to_json(q) from rdq.queues q where q.queue = %s", [queue]
         ).fetchone()
         return row and _without(row[0], NOT_SETTINGS)
 

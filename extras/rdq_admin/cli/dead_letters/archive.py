@@ -39,7 +39,8 @@ def archive(
     it has --state archived; a purge by id deletes them. 'dlq archived' lists them, and 'dlq
     restore' brings them back.
 
-    With a filter, it shows what matches and asks for confirmation.
+    With a filter, it shows what matches and asks for confirmation. It leaves out the dead letters
+    that an unfinished redrive has yet to send.
 
     \b
     Example:

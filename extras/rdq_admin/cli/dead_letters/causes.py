@@ -64,8 +64,7 @@ def causes(
     if output.is_table:
         rows = session.rows(filtered("causes", which, max_rows=limit, after=after))
     else:
-        may_advise = bool(session.rows(recovery.MAY_ADVISE))
-        rows = session.rows(recovery.advised_causes(which, may_advise, max_rows=limit, after=after))
+        rows = session.rows(recovery.advised_causes(which, max_rows=limit, after=after))
     is_marked = output.is_table and not all(row["exact"] for row in rows)
     if is_marked:
         rows = [{**r, "failing": f"{'~' * (not r['exact'])}{r['failing']}".rjust(8)} for r in rows]
@@ -118,7 +117,7 @@ def _paragraphs(
     session: CommandSession, output: Output, causes: Sequence[Row], lane: object
 ) -> list[_Paragraph]:
     recoveries = {row["place"]: row for row in session.rows(recovery.first_of_each(causes, lane))}
-    advice = session.rows(recovery.MAY_ADVISE) and session.rows(recovery.advice(causes, lane))
+    advice = session.rows(recovery.advice(causes, lane))
     paragraphs: dict[object, _Paragraph] = {}
     for place, cause in enumerate(causes):
         which = {"queue": cause["queue"], "fingerprints": cause["fingerprints"], "lane": lane}
@@ -222,8 +221,8 @@ def trends(
     """
     filters = session.resolved(filter_)
     group_by = by and by.replace("-", "_")
-    rows = session.query(
-        "dead_letter_trends", **filters, bucket=bucket, group_by=group_by, max_rows=limit
+    rows = session.rows(
+        filtered("dead_letter_trends", filters, bucket=bucket, group_by=group_by, max_rows=limit)
     )
     if output.is_table:
         rows = [{**row, "trend": _sparkline(row["counts"])} for row in rows]

@@ -29,7 +29,7 @@ from rdq_runner.tasks.attempts import failure_of
 from rdq_runner.tasks.calls import call, call_async
 from rdq_runner.tasks.outcomes import leaves, snooze_in
 from rdq_runner.tasks.registration import Registration
-from rdq_runner.tasks.saved_values import IN_TRANSACTION, MemoryStore, RefusingStore, Store
+from rdq_runner.tasks.saved_values import IN_TRANSACTION, MemoryStore, Store
 from rdq_runner.tasks.task import Task, set_store
 from rdq_runner.text.terminal import visible
 
@@ -99,13 +99,8 @@ def _task(envelope: Row, attempts: list[Row]) -> Task:
 
 def _copy_of_checkpoint(session: CommandSession, task: Task) -> Store:
     """Return a store in memory that begins with the task's checkpoint."""
-    try:
-        rows = session.rows(Statement(_CHECKPOINT, {"task_id": task.id}))
-    except psycopg.errors.InsufficientPrivilege, psycopg.errors.UndefinedFunction:
-        # A handler that has no use for a checkpoint still runs.
-        return RefusingStore("your role cannot call rdq.checkpoint: grant execute on it")
     store = MemoryStore()
-    for row in rows:
+    for row in session.rows(Statement(_CHECKPOINT, {"task_id": task.id})):
         if row["redacted"]:
             raise CommandError(
                 f"queue {task.queue!r} hides this task's checkpoint from your role, so the handler"

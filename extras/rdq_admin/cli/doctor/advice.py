@@ -1,6 +1,6 @@
 """Turns the doctor's advice from SQL into commands, where the command line has one.
 
-The advice is only a text, because the columns of ``rdq.doctor`` are released. So it is matched.
+``rdq.doctor`` gives its advice only as a text, so that is matched.
 """
 
 import re

@@ -167,13 +167,6 @@ def _of_schema(rdq: Functions, role: str, deep: bool) -> Iterator[Finding]:
     except SchemaError as error:
         advice = "rdq-runner doctor --all-nodes" if rdq.is_front() else "rdq-runner migrate"
         yield Finding("error", "schema", str(error), advice)
-    except psycopg.errors.UndefinedFunction:
-        yield Finding(
-            "error",
-            "schema",
-            "the schema is older than this package: it lacks the function rdq.doctor(deep)",
-            "rdq-runner migrate",
-        )
     except psycopg.errors.UndefinedTable as error:
         lost = f"it has lost a table or a view: {error.diag.message_primary}"
         yield Finding("error", "schema", lost, "rdq-runner migrate --reload")

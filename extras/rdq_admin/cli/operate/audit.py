@@ -77,7 +77,7 @@ def audit(
     rows: Iterable[Row] = session.pages(read, "id", _PAGE, limit, after)
     if output.is_table:
         rows = [{**row, "lane": (row["filter"] or {}).get("lane")} for row in rows]
-        # In a pipe, the released columns keep their places.
+        # In a pipe, the columns keep their places.
         on_screen = (*COLUMNS[:3], "verb", *COLUMNS[3:-1])
         output.table(rows, on_screen if is_screen(console()) else COLUMNS, session.now)
         output.offer_more(rows, limit, "id")

@@ -137,7 +137,7 @@ def _replace(
 
 
 def _if_readable(session: CommandSession, task_id: UUID) -> Row | None:
-    return next(iter(session.rows_if_callable(checkpoints.read(task_id))), None)
+    return next(iter(session.rows_if_permitted(checkpoints.read(task_id))), None)
 
 
 def _for_programs(task_id: UUID, saved: Row | None) -> Row:

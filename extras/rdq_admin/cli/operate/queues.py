@@ -21,7 +21,6 @@ from rdq_admin.cli.session import CommandSession, Row
 from rdq_admin.cli.sources import mention_sources
 from rdq_admin.operations import queries
 from rdq_admin.operations.parsing.payloads import is_too_deep
-from rdq_admin.operations.statements import query
 from rdq_admin.operations.wording.policies import worded
 from rdq_runner.text.storable import Json
 
@@ -234,7 +233,7 @@ def show_queue(session: CommandSession, output: Output, queue: str) -> None:
     :raises CommandError: if it does not exist, or the role may not see it.
     """
     row = _find(session, queue)
-    policies = session.rows_if_callable(query("handler_policies", queue=queue))
+    policies = session.query("handler_policies", queue=queue)
     if not output.is_table:
         output.record(row | {"policies": policies}, session.now)
         return
@@ -260,7 +259,7 @@ def _confirm(
     if shown:
         output.record(shown, session.now)
     if output.is_table:
-        for row in session.rows_if_callable(query("describe_schedule", queue=queue)):
+        for row in session.query("describe_schedule", queue=queue):
             click.echo(wrapped(row["describe_schedule"], 2))
 
 

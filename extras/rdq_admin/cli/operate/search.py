@@ -139,7 +139,7 @@ def search(
     # Output ends up in logs, so it has no excerpts of payloads.
     hits = [{name: hit[name] for name in hit if name != "matches"} for hit in hits]
     if output.is_table:
-        # In a pipe, the released columns keep their places.
+        # In a pipe, the columns keep their places.
         is_plain = on_screen and not output.node and all(hit["kind"] == "task" for hit in hits)
         # The rows of several nodes are sorted by "at".
         rows = [

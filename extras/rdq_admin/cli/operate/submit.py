@@ -104,7 +104,7 @@ def _warn_of_fewer_attempts(
 ) -> None:
     """Say if the queue or the handler ends the task earlier. A mere producer cannot be told."""
     asking = Statement(_AMBIGUOUS_ATTEMPTS, {"queue": queue, "handler": handler})
-    for row in session.rows_if_callable(asking):
+    for row in session.rows_if_permitted(asking):
         if (limit := row["given"]) and limit < max_attempts:
             warn(
                 f"a timeout or any unknown error ends the task after {counted(limit, 'attempt')},"

@@ -66,11 +66,11 @@ _OPTIONAL: Final = frozenset(
     {"lane", "held_up_by", "blocked_until", "task_id", "last_error_type", "last_message"}
     | {"presumed", "verb"}
 )
-_PERCENTAGES: Final = frozenset({"share", "halt_at"})
+_PERCENTAGES: Final = frozenset({"share"})
 # The time axis of a timeline is easier to read in absolute times.
 _ABSOLUTE_TIMES: Final = frozenset({"bucket_at"})
-# Released keys for which people read another name, so that one thing has one name in all tables.
-_HEADINGS: Final = {"redrive_id": "run_id", "purge_id": "run_id"}
+# Keys for which people read another name, so that one thing has one name in all tables.
+_HEADINGS: Final = {"redrive_id": "run_id"}
 # Between two columns.
 _GAP: Final = 2
 

@@ -23,9 +23,9 @@ PAST: Final = {
 def shown_state(run: Row) -> str:
     """Name a run's state for people, who take DONE to mean that no result is pending.
 
-    It also takes a row of a list of runs; those of ``rdq.purges`` have no ``undecided``.
+    It also takes a row of ``rdq.runs``.
     """
-    return "SENT" if run["state"] == "DONE" and run.get("undecided") else str(run["state"])
+    return "SENT" if run["state"] == "DONE" and run["undecided"] else str(run["state"])
 
 
 def has_ended_to_rest(run: Row) -> bool:
