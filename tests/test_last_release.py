@@ -1,6 +1,5 @@
-"""`make test-last-release` excuses a test only for one of four reasons, and only if it fails."""
+"""`make test-last-release` lets the released manual differ only where the changelog says so."""
 
-import re
 import shutil
 import subprocess
 import sys
@@ -8,41 +7,38 @@ import sys
 import pytest
 
 from tests.support.commands import ROOT
-from tools.last_release import expected
+from tools.last_release import __main__ as tool
+from tools.last_release import changes
 
 
-def test_the_newest_section_of_the_changelog_names_each_corrected_result():
-    newest = re.split("(?m)^## ", (ROOT / "CHANGELOG.md").read_text("utf-8"))[1]
-    corrected = " ".join(newest.partition("### Corrected results")[2].split("\n### ")[0].split())
-    assert [each for each in expected.CORRECTED if each not in corrected] == []
+def test_the_changelog_has_each_sentence_that_is_quoted():
+    assert tool.unannounced((ROOT / "CHANGELOG.md").read_text("utf-8")) == []
 
 
-def test_each_listed_test_is_excused_for_its_own_reason():
-    for kind, table in expected.KINDS.items():
-        for reason, tests in table.items():
-            assert {expected.excuse(f"tests/{test}") for test in tests} == {f"{kind}: {reason}"}
+def test_a_sentence_counts_only_in_the_newest_section_however_it_is_wrapped(monkeypatch):
+    monkeypatch.setattr(changes, "STEPS", {"Add a flag.": (), "Rename a key.": ()})
+    monkeypatch.setattr(changes, "EXCUSES", {"test_one": "Stop first.", "test_two": "Wait."})
+    changelog = "# Changelog\n\n## 2\n\nAdd a\nflag. Wait.\n\n## 1\n\nRename a key.\n"
+    assert tool.unannounced(changelog) == ["Rename a key.", "Stop first."]
 
 
-@pytest.mark.parametrize(
-    ("file", "name", "holds", "is_accepted"),
-    [
-        ("test_old.py", "test_listed", False, True),
-        ("test_old.py", "test_listed", True, False),
-        ("test_old.py", "test_other", False, False),
-        ("test_old.py", "test_other", True, True),
-        ("sql/model/test_old.py", "test_listed", False, True),
-        ("sql/model/test_old.py", "test_listed", True, True),
-        ("sql/model/test_old.py", "test_other", False, False),
-    ],
-)
-def test_a_listed_test_must_fail_unless_it_is_generated_and_any_other_must_pass(
-    tmp_path, file, name, holds, is_accepted
-):
-    shutil.copy(expected.__file__, tmp_path / "conftest.py")
+def test_a_step_edits_its_page_and_must_find_what_it_replaces(tmp_path):
+    (tmp_path / "page.md").write_text("redrive --yes\n")
+    step = [changes.Edit("page.md", "--yes\n", "--yes --watch\n")]
+    tool.apply(step, tmp_path)
+    assert (tmp_path / "page.md").read_text() == "redrive --yes --watch\n"
+    with pytest.raises(SystemExit, match=r"page\.md of the last release lacks"):
+        tool.apply(step, tmp_path)
+
+
+@pytest.mark.parametrize("is_excused", [False, True])
+@pytest.mark.parametrize("holds", [False, True])
+def test_an_excused_test_must_fail_and_any_other_must_pass(tmp_path, is_excused, holds):
+    shutil.copy(changes.__file__, tmp_path / "conftest.py")
     with (tmp_path / "conftest.py").open("a") as plugin:
-        plugin.write(f"PRIVATE['a reason'] = ('{file}::test_listed',)\n")
-    (tmp_path / "tests/sql/model").mkdir(parents=True)
-    (tmp_path / "tests" / file).write_text(f"def {name}(): assert {holds}")
+        plugin.write("EXCUSES['test_old.py::test_excused'] = 'A step.'\n")
+    name = "test_excused" if is_excused else "test_other"
+    (tmp_path / "test_old.py").write_text(f"def {name}(): assert {holds}")
     command = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "--rootdir=."]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
-    assert done.returncode == (0 if is_accepted else 1), done.stdout
+    assert done.returncode == (1 if is_excused == holds else 0), done.stdout

@@ -1,1 +1,1 @@
-"""Runs the last release's own tests against today's product."""
+"""Runs the last release's manual and examples on today's product."""

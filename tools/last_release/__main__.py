@@ -1,48 +1,70 @@
-"""Runs the last release's own tests against today's product: `make test-last-release`.
+"""Runs the last release's manual and examples on today's product: `make test-last-release`.
 
-A test that changes together with the code cannot show that released programs keep working. So this
-checks the release out in build/last-release, with its tests, manual and examples, and puts today's
-product in place of the release's. expected.py lists the tests that may fail, each with its reason.
+A page that changes together with the code cannot show that a program which follows the released
+page keeps working. So this checks the release out in build/last-release, puts today's product in
+place of the release's, takes the steps of changes.py, and runs the tests of manual.py.
 
-Arguments go to the release's `python -m tools.test`, so paths are those of the release.
+Arguments go to pytest. Paths, which are those of the release, take the place of manual.py's.
 """
 
-import re
 import shutil
 import subprocess
 import sys
 import tomllib
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
+import pytest
+
 from tools import history
-from tools.last_release import expected
+from tools.last_release import changes, manual
 
 FOLDER: Final = history.ROOT / "build/last-release"
 PRODUCT: Final = (*history.PRODUCT, "sdks", "proto", "pyproject.toml", "requirements.lock")
 COMMITTER: Final = ("-c", "user.name=test", "-c", "user.email=test@example.org")
-PLUGIN: Final = "expected_failures"
-TESTS_FAILED: Final = 1
-"""The exit status of pytest."""
+PLUGIN: Final = "excuses"
 
 
 def main(arguments: Sequence[str]) -> int:
+    if sentences := unannounced((history.ROOT / "CHANGELOG.md").read_text("utf-8")):
+        raise SystemExit("\n  ".join(["CHANGELOG.md lacks what changes.py quotes:", *sentences]))
     _check_out()
     released_version = _version()
     _put_product_in()
-    for files in ("*.py", "pgtap_tests/*sql", "proof/*.pml", "proof/*.go"):
-        _rewrite(files, expected.MOVED | expected.ADAPTED | expected.UNSUPPORTED)
-    # Tests install the version that these pages name, or compare it with the package's.
-    for pages in ("docs/sdks/*.md", "docs/operate/upgrade.md", "CHANGELOG.md"):
-        _rewrite(pages, {released_version: _version()})
-    shutil.copy(expected.__file__, FOLDER / f"{PLUGIN}.py")
-    status = _test("-m", "not thorough", *arguments)
-    if status == TESTS_FAILED:
+    # These pages name the version of the SDK that they install.
+    for page in FOLDER.glob("docs/sdks/*.md"):
+        page.write_text(page.read_text("utf-8").replace(released_version, _version()), "utf-8")
+    for edits in (*changes.STEPS.values(), changes.PRIVATE):
+        apply(edits, FOLDER)
+    shutil.copy(changes.__file__, FOLDER / f"{PLUGIN}.py")
+
+    if not any(argument.startswith("tests") for argument in arguments):
+        ignored = [f"--ignore={file}" for file in manual.NOT_OF_THE_MANUAL]
+        arguments = [*manual.TESTS, *ignored, *arguments]
+    status = _test(*arguments)
+    if status == pytest.ExitCode.TESTS_FAILED:
         # Nobody can mend a released test that loses a race on a busy machine.
         print("\nThe tests that have failed run once more, one at a time.", flush=True)
-        status = _test("-m", "not thorough", *arguments, "--last-failed", "-n0")
+        status = _test(*arguments, "--last-failed", "-n0")
     return status
+
+
+def unannounced(changelog: str) -> list[str]:
+    """Return the quoted sentences that the newest section of a changelog lacks."""
+    newest = " ".join(changelog.split("\n## ")[1].split())
+    return sorted(
+        each for each in {*changes.STEPS, *changes.EXCUSES.values()} if each not in newest
+    )
+
+
+def apply(edits: Iterable[changes.Edit], folder: Path) -> None:
+    """Edit the files of a folder. An edit that finds nothing to replace is a mistake."""
+    for edit in edits:
+        text = (folder / edit.file).read_text("utf-8")
+        if edit.old not in text:
+            raise SystemExit(f"{edit.file} of the last release lacks {edit.old!r}")
+        (folder / edit.file).write_text(text.replace(edit.old, edit.new), "utf-8")
 
 
 def _check_out() -> None:
@@ -58,8 +80,7 @@ def _check_out() -> None:
 
 def _put_product_in() -> None:
     """Copy the files of the working tree, whether they are committed or not."""
-    extras = [package.name for package in history.ROOT.glob("extras/*")]
-    _git(FOLDER, "rm", "-r", "--quiet", "--ignore-unmatch", *PRODUCT, *extras)
+    _git(FOLDER, "rm", "-r", "--quiet", *PRODUCT)
     files = _git(history.ROOT, "ls-files", "--cached", "--others", "--exclude-standard", *PRODUCT)
     for file in files.splitlines():
         if (history.ROOT / file).exists():
@@ -67,19 +88,8 @@ def _put_product_in() -> None:
             shutil.copy(history.ROOT / file, FOLDER / file)
     _git(FOLDER, "add", *PRODUCT)
     # The tests that install from a git URL take the last commit.
-    _git(FOLDER, *COMMITTER, "commit", "--quiet", "--no-gpg-sign", "--message", "Today's product")
+    _git(FOLDER, *COMMITTER, "commit", "--quiet", "--no-gpg-sign", "--allow-empty", "-m", "Today")
     history.link_extras(FOLDER)
-
-
-def _rewrite(files: str, replacements: Mapping[str, str]) -> None:
-    """Replace whole words in those of the release's files that match a pattern."""
-    for name in _git(FOLDER, "ls-files", files).splitlines():
-        if not name.startswith(PRODUCT):
-            text = (FOLDER / name).read_text("utf-8")
-            for old, new in replacements.items():
-                if old in text:
-                    text = re.sub(rf"(?<!\w){re.escape(old)}(?!\w)", new, text)
-            (FOLDER / name).write_text(text, "utf-8")
 
 
 def _version() -> str:
@@ -88,8 +98,8 @@ def _version() -> str:
 
 
 def _test(*arguments: str) -> int:
-    command = [sys.executable, "-m", "tools.test", "--no-skips", "-p", PLUGIN, *arguments]
-    return subprocess.run(command, cwd=FOLDER).returncode
+    command = [sys.executable, "-m", "tools.test", "--no-skips", "-p", PLUGIN, "-m", "not thorough"]
+    return subprocess.run([*command, *arguments], cwd=FOLDER).returncode
 
 
 def _git(folder: Path, *words: str) -> str:

@@ -1,0 +1,39 @@
+"""What a user of the last release must change, each time with the changelog's sentence for it.
+
+Any other failure of the release's manual is a break, so mend the product. Empty the tables when
+`history.LAST_RELEASE` moves on.
+
+This is also a plugin of pytest for the release's tests, so it imports nothing of today's tools.
+"""
+
+from dataclasses import dataclass
+from typing import Final
+
+import pytest
+
+
+@dataclass(frozen=True)
+class Edit:
+    """Replaces a text in a file of the release, wherever it occurs there."""
+
+    file: str
+    old: str
+    new: str
+
+
+STEPS: Final[dict[str, tuple[Edit, ...]]] = {}
+"""Sentences of the changelog, with what a user who follows them does to a page or a script."""
+
+EXCUSES: Final[dict[str, str]] = {}
+"""Tests that must fail, each with its sentence. That hides all they assert, so prefer a step."""
+
+PRIVATE: Final[tuple[Edit, ...]] = (
+    Edit("tests/server/grpc/test_intake.py", "dead_letters, released, runs", "dead_letters, runs"),
+)
+"""Private names that the release's tests import and that have changed. No page may need one."""
+
+
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    for item in items:
+        if sentence := EXCUSES.get(item.nodeid):
+            item.add_marker(pytest.mark.xfail(reason=sentence, strict=True))
