@@ -12,10 +12,10 @@
 #   make test-thorough   what CI leaves out: large sizes, long waits and repeats; and test-minimum
 #   make test-minimum    the quick tests of Python, on the oldest versions that pyproject.toml allows
 #   make test-last-release
-#                        the last release's own tests, on today's product; a step of each release
+#                        the last release's manual and examples, on today's product
 #   make test-all        every test, once
 #   make test-full       every assertion: all tests at full size, with their times; hours on an idle machine
-#   make release         raises the schema's revision if need be, and records what is public; the last step of a change
+#   make revision        raises the schema's revision; once for a change of the SQL, in its first commit
 #   make rabbitmq        RabbitMQ 4 in build/, unless it is on PATH; what needs it does this by itself
 #   make grpcurl         the same for grpcurl
 #   make kubernetes      the same for the API server of Kubernetes, its controllers and kubectl
@@ -26,7 +26,7 @@
 #   make bench           how fast it is, on a private PostgreSQL; ARGS="--only wakeup" for some of it
 #   make chaos           a million tasks through faults and failovers, checked; ARGS=--help for shorter runs
 #   make docs            the documentation as a site, in build/site
-#   make reference       the generated references, and the pictures of the command line
+#   make reference       the generated references, the pictures of the command line, and the SDKs' script
 #   make pictures        the pictures of the console; needs Chromium
 
 PYTHON ?= python3
@@ -37,10 +37,10 @@ MINIMUM := build/minimum
 # What rdq supports, oldest first. The tests and .ci/run read this line too.
 PYTHONS := 3.14 3.15
 OLDEST := build/pythons/$(firstword $(PYTHONS))
-# What earlier releases run on, in the tests of upgrades. The tests read this line too.
+# What the releases before 0.8.0 run on, in the tests of upgrades. The tests read this line too.
 RELEASES_PYTHON := 3.11
 
-.PHONY: demo demo-server demo-partners demo-brokers demo-console test pgtap test-tools test-extended test-all test-full test-thorough test-minimum test-last-release release lint lint-python lint-sql lint-go lint-java lint-typescript lock bench chaos etcd docs reference pictures tables rabbitmq grpcurl kubernetes proto clean
+.PHONY: demo demo-server demo-partners demo-brokers demo-console test pgtap test-tools test-extended test-all test-full test-thorough test-minimum test-last-release revision lint lint-python lint-sql lint-go lint-java lint-typescript lock bench chaos etcd docs reference pictures tables rabbitmq grpcurl kubernetes proto clean
 
 demo: .venv/demo
 	$(BIN)/python -m tools.demo $(ARGS)
@@ -86,9 +86,8 @@ test-minimum: $(MINIMUM)/installed
 test-last-release: test-tools
 	$(BIN)/python -m tools.last_release $(ARGS)
 
-release: .venv/contributing
+revision: .venv/test
 	$(BIN)/python -m tools.revision
-	$(BIN)/python -m tools.script
 
 lint: lint-python lint-sql lint-go lint-java lint-typescript
 
@@ -140,6 +139,7 @@ docs: .venv/docs
 	@echo build/site/index.html
 
 reference: .venv/contributing
+	$(BIN)/python -m tools.script
 	$(BIN)/python -m tools.reference
 
 pictures: .venv/contributing

@@ -1,7 +1,7 @@
-"""Keeps the revision of the schema ahead of every change of sql/ and migrations/.
+"""The revision of the schema, which rises once for each change of the SQL that reaches main.
 
-python -m tools.revision           raises it, if they have changed since it was last raised
-python -m tools.revision --check   fails instead
+python -m tools.revision           raises it
+python -m tools.revision --check   fails if other SQL has been published with the same revision
 """
 
 import re
@@ -10,9 +10,17 @@ import sys
 from pathlib import Path
 from typing import Final
 
-ROOT: Final = Path(__file__).parents[1]
+from tools.history import LAST_RELEASE, ROOT
+
 SQL: Final = "sql/base/revision.sql"
-PYTHON: Final = "rdq_runner/database/version.py"
+PLACES: Final = {
+    SQL: r"return (?:'0\.2\.)?",
+    "rdq_runner/database/version.py": r"REVISION: Final = ",
+    "sdks/go/doc.go": r"neededRevision = ",
+    "sdks/java/worker/src/main/java/rdq/worker/Calls.java": r"NEEDED_REVISION = ",
+    "sdks/typescript/src/worker/calls.ts": r"NEEDED_REVISION = ",
+}
+"""The files that state the revision, each with a pattern of what precedes the number."""
 DJANGO: Final = "rdq_runner/django/migrations"
 YOYO: Final = "migrations/revision-{}.py"
 MIGRATION: Final = """\
@@ -23,41 +31,53 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "{previous}"),)
-    operations = (InstallSchema("0.2.{revision}"),)
+    operations = (InstallSchema({revision}),)
 """
 
 
-def unreleased(root: Path) -> list[str]:
-    """Return the files that have changed since the revision got its highest number."""
-
-    def git(*words: str) -> str:
-        return subprocess.run(
-            ["git", *words], cwd=root, check=True, stdout=subprocess.PIPE, text=True
-        ).stdout
-
-    if git("rev-parse", "--is-shallow-repository").strip() == "true":
-        raise SystemExit("This needs the whole history: run git fetch --unshallow")
-    commits = git("log", "--reverse", "--format=%H", "--", SQL).split()
-    numbers = {commit: _number(git("show", f"{commit}:{SQL}")) for commit in commits}
-    raised = max(numbers, key=numbers.__getitem__)  # the first commit that had it
-    if _number((root / SQL).read_text()) > numbers[raised]:
-        return []
-    folders = ("--", "sql", "migrations")
-    changed = git("diff", "--name-only", raised, *folders)
-    return (changed + git("ls-files", "--others", "--exclude-standard", *folders)).splitlines()
-
-
 def advance(root: Path) -> int:
-    """Give the schema, the package, yoyo and Django the next revision, and return it."""
-    old = _number((root / SQL).read_text())
-    for name, line in {SQL: "return '0.2.{}';", PYTHON: "REVISION: Final = {}\n"}.items():
-        text = (root / name).read_text()
-        (root / name).write_text(text.replace(line.format(old), line.format(old + 1)))
-    (root / YOYO.format(old)).rename(root / YOYO.format(old + 1))
+    """Give the schema, the package, the SDKs, yoyo and Django the next revision, and return it."""
+    old = _number((root / SQL).read_text("utf-8"))
+    new = old + 1
+    texts = {}
+    for name, before in PLACES.items():
+        text = (root / name).read_text("utf-8")
+        texts[name], found = re.subn(rf"\b({before}){old}\b", rf"\g<1>{new}", text)
+        if not found:
+            raise SystemExit(f"{name} does not state the revision {old}")
+    (root / YOYO.format(old)).rename(root / YOYO.format(new))
+    for name, text in texts.items():
+        (root / name).write_text(text, "utf-8")
     previous = max(path.stem for path in (root / DJANGO).glob("0*.py"))
-    migration = root / DJANGO / f"{int(previous[:4]) + 1:04}_revision_{old + 1}.py"
-    migration.write_text(MIGRATION.format(previous=previous, revision=old + 1))
-    return old + 1
+    migration = root / DJANGO / f"{int(previous[:4]) + 1:04}_revision_{new}.py"
+    migration.write_text(MIGRATION.format(previous=previous, revision=new), "utf-8")
+    return new
+
+
+def check(root: Path, last_release: str = LAST_RELEASE) -> None:
+    """Fail if the last release or the upstream branch has this revision, but other SQL."""
+    revision = _number((root / SQL).read_text("utf-8"))
+    folders = ("--", "sql", "migrations")
+    untracked = _git(root, "ls-files", "--others", "--exclude-standard", *folders)
+    for published in (last_release, *_upstream(root)):
+        changed = _git(root, "diff", "--name-only", published, *folders) + untracked
+        if changed and revision == _number(_git(root, "show", f"{published}:{SQL}")):
+            advice = f"These differ from {published}, which has revision {revision} too."
+            raise SystemExit("\n  ".join([f"{advice} Run: make revision", *changed.splitlines()]))
+
+
+def _upstream(root: Path) -> list[str]:
+    """Return the branch that the current one follows, if there is one."""
+    command = ["git", "rev-parse", "--abbrev-ref", "@{upstream}"]
+    done = subprocess.run(command, cwd=root, capture_output=True, text=True)
+    return [] if done.returncode else [done.stdout.strip()]
+
+
+def _git(root: Path, *words: str) -> str:
+    done = subprocess.run(["git", *words], cwd=root, capture_output=True, text=True)
+    if done.returncode:
+        raise SystemExit(f"This needs a clone with the whole history: {done.stderr.strip()}")
+    return done.stdout
 
 
 def _number(source: str) -> int:
@@ -65,8 +85,7 @@ def _number(source: str) -> int:
 
 
 if __name__ == "__main__":
-    if changes := unreleased(ROOT):
-        if "--check" in sys.argv:
-            advice = "These have changed, but the revision has not risen since. Run: make release"
-            sys.exit("\n  ".join([advice, *changes]))
+    if "--check" in sys.argv:
+        check(ROOT)
+    else:
         print(f"The revision is now {advance(ROOT)}.")

@@ -15,7 +15,7 @@ from rdq_runner.schema.install_statement import install_statement
 FILE: Final = Path(__file__).parents[1] / "sdks/go/rdq.sql"
 _SCRIPT: Final = """\
 -- Installs or upgrades rdq, in one statement that any driver can run. It leaves a current or newer
--- schema alone. Generated from sql/ and migrations/ by "make release"; do not edit.
+-- schema alone. Generated from sql/ and migrations/ by "make reference"; do not edit.
 
 -- +goose Up
 -- +goose StatementBegin{};
@@ -27,4 +27,4 @@ if __name__ == "__main__":
     if "--check" not in sys.argv:
         FILE.write_bytes(script)
     elif FILE.read_bytes() != script:
-        sys.exit("sdks/go/rdq.sql is not current. Run: make release")
+        sys.exit("sdks/go/rdq.sql is not current. Run: make reference")

@@ -43,6 +43,9 @@ jobs:
         with:
           fetch-depth: 0 # the tests of upgrades install earlier releases from the history
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      # make lint compares the revision with that of the upstream branch.
+      - if: github.event_name == 'pull_request'
+        run: git switch --create pull-request && git branch --set-upstream-to "origin/$GITHUB_BASE_REF"
       - uses: actions/setup-go@v5
         with:
           go-version-file: bench/contenders/go/go.mod
@@ -54,6 +57,6 @@ jobs:
       - run: |
           micromamba create --yes --prefix /opt/tools --channel conda-forge openjdk=25 maven rust
           echo /opt/tools/bin >>"$GITHUB_PATH"
-      - run: bash .ci/run && make test-thorough
+      - run: bash .ci/run && make --keep-going test-thorough test-last-release
         env:
           PG: ${{ matrix.postgresql }}
