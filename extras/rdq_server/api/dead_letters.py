@@ -148,8 +148,7 @@ async def list_causes(call: Call, query: PageQuery) -> Response:
 
     The largest comes first. To act on one, give its `queue` and `cause` to a run.
     """
-    may_advise = bool(await call.look(recovery.MAY_ADVISE))
-    read = partial(recovery.advised_causes, members(query), may_advise)
+    read = partial(recovery.advised_causes, members(query))
     return await listing(call, Listing(CauseRow, read), query)
 
 
@@ -212,6 +211,6 @@ async def get_trends(call: Call, query: TrendQuery) -> Top[Trend]:
     `counts` has a number for each `bucket` of seconds from `first_bucket_at` on. Cancels count only
     with the `dead_reason` `CANCELLED`.
     """
-    given = arguments(query) | {"bucket": timedelta(seconds=query.bucket)}
-    read = partial(statements.query, "dead_letter_trends", **given)
+    how = {"bucket": timedelta(seconds=query.bucket), "group_by": query.group_by}
+    read = partial(statements.filtered, "dead_letter_trends", arguments(query), **how)
     return await top(call, Trend, query.max_rows, read)

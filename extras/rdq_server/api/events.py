@@ -1,6 +1,6 @@
-"""How routes answer with the progress of something, as server-sent events."""
+"""The progress of a run, as server-sent events."""
 
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import Literal
 
@@ -9,6 +9,7 @@ from starlette.responses import Response
 
 from rdq_server.api.calls import Call
 from rdq_server.core import exact_json
+from rdq_server.core.runs import Run
 from rdq_server.http.problems import Problem
 from rdq_server.http.streams import EVENTS, Chunks, changes, event
 
@@ -20,16 +21,14 @@ class Event(Struct):
     data: str
 
 
-async def progress[S: Struct](
-    call: Call, looks: AsyncGenerator[S], has_ended: Callable[[S], bool]
-) -> Response:
+async def progress(call: Call, looks: AsyncGenerator[Run]) -> Response:
     """Answer with an event for each look that differs from the last, until the end."""
 
     async def events() -> Chunks:
         async with aclosing(looks):
             async for seen in looks:
-                yield event("end" if has_ended(seen) else "progress", exact_json.encode(seen))
-                if has_ended(seen):
+                yield event("end" if seen.is_over else "progress", exact_json.encode(seen))
+                if seen.is_over:
                     return
 
     return await call.service.streams.answer(call.token, changes(events()), EVENTS, _explain)

@@ -101,12 +101,12 @@ class Queue(QueueStats):
     lane_on_dead: str
     breaker: Object | None
     redact: list[str] | None
-    dedupe_while: str | None = None
-    recover: Object | None = None
-    on_dead: Object | None = None
-    on_event: Object | None = None
-    handlers: Object | None = None
-    source: Source | None = None
+    dedupe_while: str | None
+    recover: Object | None
+    on_dead: Object | None
+    on_event: Object | None
+    handlers: Object | None
+    source: Source | None
 
 
 class Lane(Struct):
@@ -182,7 +182,7 @@ async def pause_queue(call: Call, queue: Name, body: Reason) -> None:
 async def resume_queue(call: Call, queue: Name, body: Reason, query: Seen) -> None:
     """Let workers claim from a queue again."""
     await call.run(
-        statements.as_seen("resume_queue", query.seen_at, queue=queue, reason=body.reason)
+        statements.call("resume_queue", queue=queue, reason=body.reason, seen_at=query.seen_at)
     )
 
 
@@ -196,10 +196,14 @@ async def list_lanes(call: Call, query: LaneQuery) -> Top[Lane]:
 @route("POST", "/queues/{queue}/lanes/pause", {204: None}, errors=[409])
 async def pause_lane(call: Call, queue: Name, body: LanePause, query: Seen) -> None:
     """Stop claims from one lane."""
-    await call.run(statements.as_seen("pause_lane", query.seen_at, queue=queue, **arguments(body)))
+    await call.run(
+        statements.call("pause_lane", queue=queue, **arguments(body), seen_at=query.seen_at)
+    )
 
 
 @route("POST", "/queues/{queue}/lanes/resume", {204: None}, errors=[409])
 async def resume_lane(call: Call, queue: Name, body: LaneAction, query: Seen) -> None:
     """End the pause of a lane, and close its circuit breaker."""
-    await call.run(statements.as_seen("resume_lane", query.seen_at, queue=queue, **arguments(body)))
+    await call.run(
+        statements.call("resume_lane", queue=queue, **arguments(body), seen_at=query.seen_at)
+    )

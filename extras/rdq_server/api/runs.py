@@ -26,7 +26,7 @@ async def preview_run(call: Call, body: NewRun) -> runs.RunPreview:
     return await runs.preview(call, body)
 
 
-@route("POST", "/runs", {202: runs.RunStart}, errors=[404, 409, 422])
+@route("POST", "/runs", {202: Run}, errors=[404, 409, 422])
 async def start_run(call: Call, body: NewRun, headers: RequestKey) -> Response:
     """Redrive, cancel, archive, restore or purge the tasks that match a filter.
 
@@ -34,10 +34,13 @@ async def start_run(call: Call, body: NewRun, headers: RequestKey) -> Response:
     100,000 ids. To do only what your preview showed, give its `seen_at`, and its `matched` as
     `seen_count`: if more match now, or another run has begun with the same tasks, you get a 409.
 
+    A redrive starts slowly unless `slow_start` is false. A purge or an archive by filter leaves out
+    the letters that an unfinished redrive has yet to send, and counts them as `redriving`.
+
     If you repeat a request with its `Idempotency-Key` or `request_id`, you get the same run. Using
     the key for another verb, selection, patch or target is a 422.
     """
-    started = await runs.start(call, await idempotency.keyed(call, body, headers))
+    started = await runs.start(call, idempotency.keyed(body, headers))
     return answer(started, 202, location=call.url(f"/runs/{started.run_id}"))
 
 
@@ -68,7 +71,7 @@ async def follow_run(call: Call, run_id: UUID) -> Response:
     run. An event `problem` says why the stream cannot go on. If it stops without `end` or
     `problem`, connect again. A token may have 20 streams open.
     """
-    return await progress(call, runs.watch(call, run_id), lambda run: run.is_over)
+    return await progress(call, runs.watch(call, run_id))
 
 
 @route("POST", "/runs/{run_id}/pause", {200: Run}, errors=[409])

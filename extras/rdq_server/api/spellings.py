@@ -31,7 +31,7 @@ _READERS: Final[dict[str, Callable[[str], object]]] = {
     **dict.fromkeys(("since", "until", "run_at", "give_up_at"), _time),
     **dict.fromkeys(("delay", "retry_after", "lease", "spare", "wait"), _seconds),
     **dict.fromkeys(("spread", "bucket"), _seconds),
-    **dict.fromkeys(("task_id", "run_id", "redrive_id", "purge_id"), ids.whole_id),
+    **dict.fromkeys(("task_id", "run_id", "redrive_id"), ids.whole_id),
     **dict.fromkeys(("fingerprint", "fingerprints"), lambda text: ids.digits(text) or text),
     **dict.fromkeys((*WORDS, "state", "status"), str.upper),
     "verb": str.lower,

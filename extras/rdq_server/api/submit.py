@@ -126,8 +126,7 @@ async def submit(call: Call, queue: Name, query: BatchQuery, headers: RequestHea
 
 def _submission(queue: str, headers: RequestHeaders) -> core.Submission:
     key = headers.key and idempotency.key(headers.key)
-    older_key = None if key == headers.key else headers.key
-    return core.Submission(queue, key, older_key, headers.traceparent, headers.tracestate)
+    return core.Submission(queue, key, headers.traceparent, headers.tracestate)
 
 
 def _one(call: Call, submitted: Submitted) -> Response:

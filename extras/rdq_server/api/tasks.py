@@ -24,7 +24,7 @@ from rdq_server.core.shapes import (
     Time,
     shaped,
 )
-from rdq_server.core.tasks import Edit, Task, TaskDetails, details, reasons, redrive
+from rdq_server.core.tasks import Edit, Task, TaskDetails, details, redrive
 
 BYTES: Final = "application/octet-stream"
 
@@ -46,14 +46,6 @@ class Attempt(Struct):
     finished_at: Time | None
     late_outcome: str | None
     late_at: Time | None
-
-
-class Wait(Struct):
-    """A row of `rdq.why_waiting`."""
-
-    cause: str
-    until: Time | None
-    detail: Any
 
 
 class Why(Struct):
@@ -128,13 +120,7 @@ async def why(call: Call, task_id: UUID) -> Page[Why]:
 
     A task in any state has at least one reason, and the decisive one comes first.
     """
-    return whole(Why, await reasons(call.look, task_id))
-
-
-@route("GET", "/tasks/{task_id}/why-waiting", {200: Page[Wait]})
-async def why_waiting(call: Call, task_id: UUID) -> Page[Wait]:
-    """List what keeps a task from running. The list is empty unless the task is `PENDING`."""
-    return whole(Wait, await call.look(statements.query("why_waiting", task_id=task_id)))
+    return whole(Why, await call.look(statements.query("why", task_id=task_id)))
 
 
 @route("POST", "/tasks/{task_id}/redrive", {200: Task}, errors=[409])

@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final, NamedTuple
 
 from rdq_admin.operations.filter_keys import OF_TRENDS
-from rdq_admin.operations.statements import filtered, query
+from rdq_admin.operations.statements import filtered
 from rdq_server.console.page import Page
 from rdq_server.core.database import Row
 
@@ -42,7 +42,7 @@ async def by_version(page: Page, span: Span) -> list[Row]:
     """Return rows like those of ``rdq.dead_letter_trends``, the version that died first on top."""
     if span.has_trends:
         how = {"bucket": span.bucket, "group_by": "code_version", "max_rows": MOST_LINES}
-        lines = await page.rows(query("dead_letter_trends", **span.filters, **how))
+        lines = await page.rows(filtered("dead_letter_trends", span.filters, **how))
     else:
         counted = await page.counted(
             filtered("dlq_timeline", span.filters, bucket=span.bucket, max_rows=10_000)

@@ -64,7 +64,6 @@ _COMMANDS: Final = {
     "search": "task search <term> !max_rows",
     "skip": "dlq skip <task_id>",
     "start_run": "{verb} --background !verb",
-    "stop_recovery": "recovery stop <queue> <cause>",
     "task": "task show <id>",
     "tasks": "task list <queue> <status>",
     "why": "task why <task_id>",
@@ -93,9 +92,7 @@ def command(statement: Statement) -> str | None:
         if isinstance(members := given.get(name), Jsonb):
             del given[name]
             given |= members.obj
-    if verb == "redrive":  # in a script, the command has no slow start by default
-        given.setdefault("slow_start", True)
-    elif verb is None:  # they are those of a cause, which the command looks up for itself
+    if verb is None:  # they are those of a cause, which the command looks up for itself
         given.pop("fingerprints", None)
     words = [word for word in usage if word[0] not in "<!" and not word.isupper()]
     places = [_word(given.pop(word[1:-1])) for word in usage if word[0] == "<"]

@@ -189,16 +189,6 @@ class Page:
         """`read` one statement."""
         return (await self.read(statement))[0]
 
-    async def rows_if_callable(self, statement: Statement) -> list[Row]:
-        """`read` what a page can do without, if the schema or the role lacks its function."""
-        try:
-            return await self.rows(statement)
-        except Error as error:
-            if not error.lacks_function:
-                raise
-            self.ran.remove(statement)
-            return []
-
     async def listed(self, function: str, filters: Row, size: int = ROWS) -> Row:
         """Read the page of a list that ``after`` asks for, as `paged` returns it."""
         read = statements.filtered(function, filters, max_rows=size + 1, after=self.get("after"))

@@ -41,7 +41,7 @@ async def payloads(page: Page, tasks: list[Row]) -> dict[UUID, str]:
 async def snoozes(page: Page, tasks: list[Row]) -> dict[UUID, str]:
     """Return one line for each task that a snooze has delayed or ended."""
     statement = queries.snoozing(tasks, page.now)
-    rows = await unless_slow(page.rows_if_callable(statement)) if statement else None
+    rows = await unless_slow(page.rows(statement)) if statement else None
     return {row["task_id"]: label(row["reason"]) for row in rows or ()}
 
 

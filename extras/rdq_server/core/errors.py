@@ -17,8 +17,6 @@ class Error(Exception):
     """The item of a batch that was refused, counted from 0."""
     task_status: str | None = None
     """Comes with ``stale``."""
-    lacks_function = False
-    """The schema is too old to have a function, or the role may not execute it."""
 
     def __init__(self, detail: str, hint: str | None = None, *, code: str = "") -> None:
         super().__init__(detail)
@@ -83,12 +81,6 @@ _ITEM: Final = re.compile(r"tasks\[(\d+)\]: ")
 
 def from_database(code: str, message: str, hint: str) -> Error:
     """Translate the error of a statement. Messages that may name roles or sessions are replaced."""
-    error = _translated(code, message, hint)
-    error.lacks_function = code in ("42501", "42883")
-    return error
-
-
-def _translated(code: str, message: str, hint: str) -> Error:
     kind = _KINDS.get(code) or _KINDS.get(code[:2])
     if code in ("3F000", "42883", "42P01"):
         detail = "there is no rdq in this database, or not the revision that this server needs"

@@ -141,17 +141,12 @@ async def snooze(client: Client, held: Held, reason: str | None, delay: float) -
 
 
 async def as_holder(client: Client, held: Held, statement: Statement) -> Row:
-    """Call an optional function of the worker protocol. A lost claim is refused like its report."""
+    """Call a function that needs the claim of a task. A lost claim is refused like its report."""
     try:
         return await client.row(statement)
     except errors.Error as error:
         if error.code == "RD004":
             unless_stale(shaped(Reported, await client.row(_status(held))))
-        if error.lacks_function:
-            # Not `Unavailable`, which a worker would repeat for ever.
-            detail = f"your role may not execute rdq.{statement.name}, or the schema lacks it"
-            hint = "Fail this attempt. An admin must grant the function, or run rdq-runner migrate."
-            raise errors.Forbidden(detail, hint, code=error.code) from None
         raise
 
 

@@ -80,16 +80,6 @@ class RunPreview(Struct):
     seen_at: Time
 
 
-class RunStart(Struct):
-    """The row of `rdq.start_run`."""
-
-    run_id: UUID
-    state: State
-    matched: int
-    done: int
-    left_out: dict[str, int]
-
-
 class RunSummary(Struct):
     """A row of `rdq.runs`, with the name of the cause that its filter selects."""
 
@@ -163,9 +153,10 @@ async def preview(client: Client, run: NewRun) -> RunPreview:
     return shaped(RunPreview, await client.row(statement(runs.preview, run)))
 
 
-async def start(client: Client, run: NewRun) -> RunStart:
-    """Start a run, and do its first step."""
-    return shaped(RunStart, await client.row(statement(runs.start, run)))
+async def start(client: Client, run: NewRun) -> Run:
+    """Start a run, and return it as it is after its first step."""
+    started = await client.row(statement(runs.start, run))
+    return await status(client, started["run_id"])
 
 
 def listed(query: RunQuery) -> Listing[RunSummary]:

@@ -60,8 +60,6 @@ class Submission(NamedTuple):
 
     queue: str
     key: str | None = None
-    older_key: str | None = None
-    """Another spelling of the key. A task that was stored under it keeps its id."""
     traceparent: str | None = None
     tracestate: str | None = None
 
@@ -137,16 +135,11 @@ async def _complete(
     client: Client, submission: Submission, tasks: Collection[tuple[int | None, Task]]
 ) -> None:
     """Give the tasks their ids and the trace context. A single task has the place None."""
-    queue, key, older_key, traceparent, tracestate = submission
+    queue, key, traceparent, tracestate = submission
     ids = {}
     if key:
         role = await client.role()
         ids = {place: idempotent_id(role, queue, key, place) for place, _ in tasks}
-        if older_key and ids:
-            older = {idempotent_id(role, queue, older_key, place): place for place in ids}
-            known = statements.query("known_tasks", task_ids=[*older])
-            for row in await client.database.rows(None, known):
-                ids[older[row["known_tasks"]]] = row["known_tasks"]
     for place, task in tasks:
         if ids and not task.get("task_id"):
             task["task_id"] = ids[place]

@@ -1,6 +1,5 @@
-"""Shows one task, says why it is not running, and redrives it."""
+"""Shows one task, and redrives it."""
 
-from collections.abc import Awaitable, Callable
 from uuid import UUID
 
 from msgspec import Raw, Struct, field
@@ -8,8 +7,6 @@ from msgspec import Raw, Struct, field
 from rdq_admin.operations import queries, statements
 from rdq_server.core import exact_json
 from rdq_server.core.client import Client
-from rdq_server.core.database import Row
-from rdq_server.core.errors import Forbidden
 from rdq_server.core.shapes import (
     Count,
     MediaType,
@@ -99,18 +96,6 @@ async def details(client: Client, task_id: UUID) -> TaskDetails:
         queries.task(task_id), statements.call("envelope", task_id=task_id, brief=True)
     )
     return shaped(TaskDetails, exact_json.decode(brief["envelope"]) | rows[0])
-
-
-async def reasons(
-    read: Callable[[statements.Statement], Awaitable[list[Row]]], task_id: UUID
-) -> list[Row]:
-    """Return the rows of ``rdq.why``, also to a role with direct grants that are older."""
-    try:
-        return await read(statements.query("why", task_id=task_id))
-    except Forbidden as error:
-        if error.code != "42501":
-            raise
-        return await read(queries.why_through_why_waiting(task_id))
 
 
 async def redrive(client: Client, task_id: UUID, edit: Edit, payload: bytes | None) -> Task:

@@ -60,7 +60,12 @@ async def described(page: Page, rows: list[Row], span: charts.Span) -> list[Row]
             owners[note["fingerprint"]]["note"] = note
         for each in await recovery.of_causes(page, queue, [r for r in rows if r["queue"] == queue]):
             owners[each["fingerprint"]]["recoveries"].append(each)
-        deaths = query("dead_letter_trends", **span.filters | which, bucket=span.bucket)
+        deaths = filtered(
+            "dead_letter_trends",
+            span.filters | which,
+            bucket=span.bucket,
+            max_rows=which["max_rows"],
+        )
         for trend in (await page.counted(deaths)).rows if span.has_trends else ():
             row = owners[trend["name"]]
             before = row["trend"]["counts"] if row["trend"] else [0] * len(trend["counts"])
@@ -79,10 +84,10 @@ async def cause(page: Page) -> View | Response:
     which, ever = {"queue": queue, "fingerprint": name}, page.moment(f"{KEPT.days}d")
     newest, trend = await page.read(
         filtered("dlq_list", which, max_rows=1),
-        query("dead_letter_trends", **which, since=ever, bucket=DAY),
+        filtered("dead_letter_trends", {**which, "since": ever}, bucket=DAY),
     )
     if not (found := newest or trend or await _rows_of(page, which)):
-        if not queue and page.path.startswith("/causes"):
+        if not queue:
             raise Problem(404, "no task of your queues is failing of this cause, or has died of it")
         past = partial(recovery.outlook, page, filters)
         return View("cause_over.html", _GONE, later=past, live=5, fingerprint=name)
@@ -169,10 +174,10 @@ async def _failing(page: Page, filters: Row) -> Row:
 async def _dead(page: Page, filters: Row, members: Row, known: Row, seen_in: set[str]) -> Row:
     """Describe the dead letters and the past of a cause, whose fingerprints `members` selects."""
     which = {**members, "queue": filters.get("queue")}
-    ever = {**which, "since": page.moment(f"{KEPT.days}d"), "bucket": DAY}
+    ever = {**which, "since": page.moment(f"{KEPT.days}d")}
     by_queue, deaths, runners, paused, unfinished, sources = await page.read(
-        query("dead_letter_trends", **ever, group_by="queue"),
-        query("dead_letter_trends", **ever, group_by="code_version"),
+        filtered("dead_letter_trends", ever, bucket=DAY, group_by="queue"),
+        filtered("dead_letter_trends", ever, bucket=DAY, group_by="code_version"),
         queries.RUNNERS,
         queries.PAUSED_QUEUES,
         UNFINISHED,
@@ -231,7 +236,5 @@ async def note(page: Page) -> Response:
 ROUTES: Routes = {
     "GET /causes": causes,
     "GET /causes/{fingerprint}": cause,
-    "GET /retries": causes,
-    "GET /retries/{fingerprint}": cause,
     "POST /causes/{fingerprint}/note": note,
 }

@@ -6,7 +6,7 @@ from typing import Final
 from starlette.responses import Response
 
 from rdq_admin.operations import queries
-from rdq_admin.operations.statements import as_seen, call, filtered, query
+from rdq_admin.operations.statements import call, filtered, query
 from rdq_admin.operations.wording.policies import worded
 from rdq_server.console import samples
 from rdq_server.console.page import ROWS, Page, Routes, View, paged, unless_slow
@@ -46,7 +46,7 @@ async def queue(page: Page) -> View:
     source = next(iter(await page.rows(queries.sources(name))), None)
     policies = [
         worded(row | {"value": decoded(row["value"])}, setting)
-        for row in await page.rows_if_callable(query("handler_policies", queue=name))
+        for row in await page.rows(query("handler_policies", queue=name))
     ]
     shown: Row = {"queue": settings, "status": status, "source": source, "policies": policies}
     return View("queue.html", name, later=read, **shown)
@@ -62,7 +62,9 @@ async def pause_queue(page: Page) -> Response:
 async def resume_queue(page: Page) -> Response:
     """Let workers claim from a queue again."""
     name = (await _queue(page))["queue"]
-    await page.do(as_seen("resume_queue", seen_at(page), queue=name, reason=page.get("reason")))
+    await page.do(
+        call("resume_queue", queue=name, reason=page.get("reason"), seen_at=seen_at(page))
+    )
     return page.done(f"Queue {name} was resumed.", page.url("/queues", name))
 
 
@@ -99,7 +101,7 @@ async def pause_lane(page: Page) -> Response:
     name, lane = await _lane(page)
     until = page.parse("minutes", lambda text: page.now + timedelta(minutes=int(text)))
     how = {"reason": page.get("reason"), "until": until}
-    await page.do(as_seen("pause_lane", seen_at(page), queue=name, lane=lane, **how))
+    await page.do(call("pause_lane", queue=name, lane=lane, **how, seen_at=seen_at(page)))
     return page.done("The lane was paused.", page.url("/lanes", queue=name, lane=lane))
 
 
@@ -107,7 +109,7 @@ async def resume_lane(page: Page) -> Response:
     """End the pause of a lane, and close its breaker."""
     name, lane = await _lane(page)
     await page.do(
-        as_seen("resume_lane", seen_at(page), queue=name, lane=lane, reason=page.get("reason"))
+        call("resume_lane", queue=name, lane=lane, reason=page.get("reason"), seen_at=seen_at(page))
     )
     return page.done("The lane was resumed.", page.url("/lanes", queue=name, lane=lane))
 

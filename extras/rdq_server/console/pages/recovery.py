@@ -1,4 +1,4 @@
-"""How a cause stands in each lane, what recovery does about it, and how to stop that."""
+"""How a cause stands in each lane, what recovery does about it, and how to resume that."""
 
 from collections import defaultdict
 from datetime import datetime
@@ -51,8 +51,8 @@ async def outlook(page: Page, filters: Row, since: datetime | None = None) -> Ro
 
 
 async def advice(page: Page, causes: list[Row]) -> list[Row]:
-    """Return the advice for rows of ``rdq.causes``, if the visitor's role may ask for it."""
-    if not causes or not await page.rows(recovery.MAY_ADVISE):
+    """Return the advice for rows of ``rdq.causes``."""
+    if not causes:
         return []
     return await _counted(page, recovery.advice(causes, page.get("lane")))
 

@@ -19,7 +19,6 @@ from rdq_server.console.page import Page, Routes, View
 from rdq_server.console.text import clip, decoded, relative
 from rdq_server.core.database import Row
 from rdq_server.core.errors import Error
-from rdq_server.core.tasks import reasons
 from rdq_server.http.problems import Problem
 
 ATTEMPTS: Final = 20
@@ -51,7 +50,7 @@ async def show(page: Page) -> View:
         queries.sources(task["queue"]),
         call("origin_of", task_id=task_id),
     )
-    why = [_for_template(reason) for reason in await reasons(page.rows, task_id)]
+    why = [_for_template(reason) for reason in await page.rows(query("why", task_id=task_id))]
     return View(
         "task.html",
         task["handler"],
@@ -137,7 +136,7 @@ async def checkpoint(page: Page, task: Row) -> Row | None:
     """Return the row of ``rdq.checkpoint``, if there is one and the visitor can read it."""
     if not page.may("inspector", task["queue"]):
         return None
-    for row in await page.rows_if_callable(checkpoints.read(task["task_id"])):
+    for row in await page.rows(checkpoints.read(task["task_id"])):
         text = row["checkpoint"] or ""
         tokens = payloads.tokens(payloads.indented(text.encode()) or text)
         return {**row, "tokens": tokens, "author": checkpoints.author(row["attempt_no"])}
