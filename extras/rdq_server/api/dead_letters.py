@@ -37,8 +37,7 @@ class CauseRow(causes.CauseRow):
     """A row of `rdq.causes`. Unless it is `exact`, its failing tasks are counted in a sample.
 
     `latest_error` is that of a probe, if it is not the cause's own, and `advice` begins with the
-    most pressing. Both are null if your role may not call `rdq.cause_advice`, and after the first
-    100 rows of a page.
+    most pressing. Both are null after the first 100 rows of a page.
     """
 
     latest_error: str | None

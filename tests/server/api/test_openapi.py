@@ -13,8 +13,7 @@ import pytest
 import schemathesis
 
 from rdq_admin.operations import filter_keys
-from rdq_admin.operations.queries import SETTINGS
-from rdq_server.api import dead_letters, erasure, queues, released, tasks, watch
+from rdq_server.api import dead_letters, erasure, queues, tasks, watch
 from rdq_server.api.contract import OPERATIONS
 from rdq_server.core import causes, recovery, runs
 from tests.support.scenes import ROUTES, Scene
@@ -26,19 +25,12 @@ SOURCES: dict[type[msgspec.Struct], str] = {
     tasks.Task: "tasks, rdq.attempt_limit(null), rdq.running_tasks",
     tasks.Attempt: "history(null)",
     tasks.Why: "why(null)",
-    tasks.Wait: "why_waiting(null)",
     dead_letters.DeadLetter: "dlq_list()",
     dead_letters.Group: "dlq_groups()",
     dead_letters.Total: "dlq_totals('{}', 'lane')",
     dead_letters.Bucket: "dlq_timeline()",
     dead_letters.Trend: "dead_letter_trends()",
-    released.RedriveStart: "redrive_where()",
-    released.Redrive: "redrives, rdq.redrive_progress(null), rdq.redrive_outlook(null),"
-    " rdq.redrive_slow_start(null)",
-    released.PurgeStart: "dlq_purge(null)",
-    released.Purge: "purges",
     runs.RunPreview: "preview_run(null)",
-    runs.RunStart: "start_run(null)",
     runs.RunSummary: "runs, rdq.cause_name(filter) as cause",
     runs.Run: "run_status(null)",
     runs.RunTask: "run_tasks(null)",
@@ -49,7 +41,7 @@ SOURCES: dict[type[msgspec.Struct], str] = {
     recovery.CauseStanding: "cause_standing(null)",
     recovery.Recovery: "recoveries()",
     queues.QueueStats: "queue_overview(), rdq.queue_health()",
-    queues.Queue: f"queue_overview(), rdq.queue_health(), {SETTINGS}, (select null as source) s",
+    queues.Queue: "queue_overview(), rdq.queue_health(), rdq.queues, (select null as source) s",
     queues.Source: "sources",
     queues.Lane: "lanes, rdq.lane_health(null, null)",
     watch.Runner: "runners",
@@ -59,11 +51,9 @@ SOURCES: dict[type[msgspec.Struct], str] = {
     erasure.Erasure: "erase_many(null)",
 }
 FUNCTIONS: dict[type[msgspec.Struct], str] = {
-    dead_letters.PageQuery: "dead_letters",
-    dead_letters.TimelineQuery: "dead_letter_timeline",
+    dead_letters.PageQuery: "dlq_list",
+    dead_letters.TimelineQuery: "dlq_timeline",
     dead_letters.TrendQuery: "dead_letter_trends",
-    released.NewRedrive: "redrive_where",
-    released.NewPurge: "start_purge",
     causes.NoteQuery: "cause_notes",
     causes.NewNote: "note_cause",
     watch.AuditQuery: "audit_log",
@@ -73,7 +63,6 @@ FUNCTIONS: dict[type[msgspec.Struct], str] = {
 PARAMETERS = """
 select proargnames[1:pronargs] from pg_proc
 where pronamespace = 'rdq'::regnamespace and proname = %s
-order by pronargs desc
 """
 
 
@@ -84,12 +73,10 @@ def test_the_shapes_have_the_columns_and_parameters_of_the_catalogue(site: Site)
         names -= {"sent", "retry_within"} if shape is queues.Source else set()
         assert set(shape.__struct_fields__) == names, source
     for shape, function in FUNCTIONS.items():
-        only_in_json = {"seen_at", "seen_count", "fail_fast", "slow_start", "patch"}
-        # These functions are released, so a new filter key is no parameter of theirs.
-        only_in_json |= {*filter_keys.OF_LETTERS} - {*filter_keys.OF_TRENDS, "redrive_id"}
-        only_in_json |= {"fingerprints", "clear_checkpoint"}
-        parameters = set(site.value(PARAMETERS, function))
-        assert set(shape.__struct_fields__) - only_in_json == parameters - only_in_json
+        parameters, fields = set(site.value(PARAMETERS, function)), set(shape.__struct_fields__)
+        if "filter" in parameters:
+            fields = fields - {*filter_keys.OF_LETTERS} | {"filter"}
+        assert fields == parameters, function
 
 
 @pytest.mark.parametrize("offset", ["+23:59", "-16:00"])
@@ -108,10 +95,6 @@ def test_the_document_is_valid_openapi(api: Api) -> None:
     schemathesis.openapi.from_dict(document).validate()
     for schema in document["components"]["schemas"].values():
         jsonschema_rs.meta.validate(schema)
-    assert document["paths"]["/v1/purges"]["post"]["deprecated"]
-    for route in ROUTES.values():
-        assert bool(route.successor) == (route.handler.__module__ == released.__name__)
-        assert not route.successor or f"/v1{route.successor}" in document["paths"]
     assert len(ROUTES) == len(OPERATIONS), "two operations have the same id"
 
 
@@ -121,9 +104,8 @@ def test_a_success_of_every_operation_fits_the_document(api: Api, site: Site) ->
     site.value("select rdq.cancel(%s)", full["running"])  # a dead letter without an error
     requests: list[tuple[str, dict[str, Any]]] = [
         *((route, {}) for route in ROUTES),
-        *((route, {"dry_run": True}) for route in ("start_redrive", "start_purge")),
         *(("list_tasks", {"status": "PENDING"}), ("get_trends", {"group_by": "code_version"})),
-        ("search", {"queue": None, "term": full["redrive"]}),
+        ("search", {"queue": None, "term": full["run"]}),
     ]
     for route, changes in requests:
         method, path = ROUTES[route].method, "/v1" + ROUTES[route].path

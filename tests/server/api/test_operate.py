@@ -42,14 +42,15 @@ def events(response: httpx.Response) -> Iterator[tuple[str, Any]]:
 def test_links_and_exports_give_every_item_once(site: Site, client: httpx.Client) -> None:
     task = die(site, queue := site.queue(), 6)[0]
     for _ in range(3):
-        for kind in "redrives", "purges":
-            client.post(f"/v1/{kind}", json={"handler": "none", "until": LATER})
+        for verb in "redrive", "purge":
+            client.post("/v1/runs", json={"verb": verb, "handler": "none"})
         client.post(f"/v1/tasks/{task}/redrive")
         fail = "rdq.fail(task_id, claim_token, 'E', error_class => 'PERMANENT')"
         site.value(f"select {fail} from rdq.claim(array[%s], 'r')", queue)
     for path in (
         *(f"{name}?queue={queue}&" for name in ("dead-letters", "dead-letters/groups", "audit")),
-        *(f"queues/{queue}/tasks?status=DEAD&", f"tasks/{task}/history?", "redrives?", "purges?"),
+        *(f"queues/{queue}/tasks?status=DEAD&", f"tasks/{task}/history?"),
+        *("runs?", "runs?verb=redrive&", "runs?verb=purge&"),
     ):
         pages = [client.get(first := f"/v1/{path}max_rows=2")]
         while pages[-1].json()["next"]:
@@ -127,50 +128,44 @@ def test_an_edit_is_exact_and_a_stale_one_is_refused(site: Site, client: httpx.C
 
 
 def test_a_redrive_takes_what_one_saw_and_starts_once(site: Site, client: httpx.Client) -> None:
-    die(site, queue := site.queue(), 3)
-    seen = {"queue": queue, "until": site.value("select now()").isoformat(), "canary": 1}
+    die(site, queue := site.queue(), 13)
+    seen = {"verb": "redrive", "queue": queue, "until": site.value("select now()").isoformat()}
     die(site, queue)
-    assert "until" in problem(client.post("/v1/redrives", json={"queue": queue}), 400)["detail"]
-    plan = client.post("/v1/redrives", json=seen | {"dry_run": True})
-    assert (plan.status_code, plan.json()["matched"], plan.json()["sent"]) == (200, 3, 0)
+    plan = client.post("/v1/runs/preview", json=seen)
+    assert (plan.status_code, plan.json()["matched"]) == (200, 13)
     key = {"Idempotency-Key": "k"}
-    place = client.post("/v1/redrives", json=seen, headers=key).headers["location"]
-    assert client.post("/v1/redrives", json=seen | {"request_id": "k"}).headers["location"] == place
-    problem(client.post("/v1/redrives", json=seen | {"until": LATER}, headers=key), 422)
+    place = client.post("/v1/runs", json=seen, headers=key).headers["location"]
+    assert client.post("/v1/runs", json=seen | {"request_id": "k"}).headers["location"] == place
+    problem(client.post("/v1/runs", json=seen | {"handler": "h1"}, headers=key), 422)
     for pace in 2.5, None:
         now = client.post(f"{place}/pace", json={"per_second": pace}).json()
-        assert (now["per_second"], now["sent"], now["halt_at"]) == (pace, 1, 0.5)
-    place = client.post("/v1/redrives", json=seen | {"halt_at": None}).headers["location"]
-    assert client.get(place).json()["halt_at"] is None
+        assert (now["options"].get("per_second"), now["matched"], now["done"]) == (pace, 13, 10)
 
 
-def test_a_purge_deletes_only_the_number_that_one_expects(site: Site, client: httpx.Client) -> None:
+def test_a_purge_deletes_no_more_than_one_saw(site: Site, client: httpx.Client) -> None:
     die(site, queue := site.queue(), 3)
-    seen = {"queue": queue, "until": LATER}
+    seen = {"verb": "purge", "queue": queue, "until": LATER}
     for wrong in {"until": None}, {"task_ids": ()}, {"handler": ""}, {"hander": "h1"}:
-        problem(client.post("/v1/purges", json={**seen, **wrong}), 400)
-    problem(client.post("/v1/purges", json=seen | {"expected": 0}), 409)
-    assert client.post("/v1/purges", json=seen | {"dry_run": True}).json()["matched"] == 3
-    place = client.post("/v1/purges", json=seen | {"expected": 3}).headers["location"]
-    assert client.get(place).json()["purged"] == 3
+        problem(client.post("/v1/runs", json={**seen, **wrong}), 400)
+    problem(client.post("/v1/runs", json=seen | {"seen_count": 0}), 409)
+    assert client.post("/v1/runs/preview", json=seen).json()["matched"] == 3
+    place = client.post("/v1/runs", json=seen | {"seen_count": 3}).headers["location"]
+    assert client.get(place).json()["done"] == 3
 
 
 def test_events_follow_a_redrive_to_its_end(site: Site, client: httpx.Client) -> None:
     scene = Scene(site.db)
-    with client.stream("GET", f"/v1/redrives/{scene['redrive']}/events") as response:
+    with client.stream("GET", f"/v1/runs/{scene['run']}/events") as response:
         seen = ((name, data["state"]) for name, data in events(response))
         assert next(seen) == ("progress", "RUNNING")
-        scene.ask(client, "pause_redrive")
-        assert next(seen) == ("progress", "PAUSED")
-        scene.ask(client, "cancel_redrive")
+        scene.ask(client, "pace_run", per_second=0.002)
+        assert next(seen) == ("progress", "RUNNING")
+        scene.ask(client, "cancel_run")
         assert list(seen) == [("end", "CANCELLED")]
 
 
 def test_streams_share_one_connection_and_end_with_their_client_token_or_server(site: Site) -> None:
-    path, most = (
-        f"/v1/redrives/{Scene(site.db)['redrive']}/events",
-        streams.MOST_STREAMS_OF_A_CALLER,
-    )
+    path, most = f"/v1/runs/{Scene(site.db)['run']}/events", streams.MOST_STREAMS_OF_A_CALLER
     token = site.token(site.role("viewer"))
     with site.serve("--pool-size=1") as api, ExitStack() as stack:
         client = api.client(token=token)

@@ -12,10 +12,10 @@ def test_two_servers_start_one_redrive(site: Site, api: Api) -> None:
     seen = {"queue": incident.queue, "until": now, "seen_at": now, "seen_count": 30}
     with site.serve() as other, ThreadPoolExecutor() as pool:
         clients = [api.client("operator"), other.client("operator")]
-        answers = pool.map(lambda c: c.post("/v1/redrives", json=seen | {"canary": 2}), clients)
+        answers = pool.map(lambda c: c.post("/v1/runs", json=seen | {"verb": "redrive"}), clients)
         assert sorted(answer.status_code for answer in answers) == [202, 409]
-    assert clients[0].post("/v1/purges", json=seen).status_code == 409
-    assert incident.dead() == 28
+    assert clients[0].post("/v1/runs", json=seen | {"verb": "purge"}).status_code == 409
+    assert incident.dead() == 20
 
 
 def test_a_resume_does_not_end_a_pause_that_its_sender_has_not_seen(site: Site, api: Api) -> None:

@@ -23,9 +23,8 @@ def test_retrying_tasks_are_shown_by_cause_and_retried_now(api: Api, site: Site)
     assert (shown["attempt_limit"], shown["limit_reason"]) == (5, "AMBIGUOUS")
 
     assert client.post(f"/v1/tasks/{task}/retry-now").json()["held_by"] is None
-    problem(client.post("/v1/retries/retry-now", json=acme), 400)
-    done = client.post("/v1/retries/retry-now", json={**acme, "until": LATER}).json()
-    assert (done["retried"], done["next"]) == (2, None)
+    run = client.post("/v1/runs", json={**acme, "verb": "redrive"}).json()
+    assert (run["done"], run["remaining"]) == (2, 0)
     assert client.get(f"/v1/queues/{queue}").json()["in_backoff"] == 1
     client.post(f"/v1/tasks/{task}/cancel")
     problem(client.post(f"/v1/tasks/{task}/retry-now"), 409)
@@ -41,5 +40,6 @@ def test_a_listed_cause_selects_its_failing_and_its_dead_tasks(api: Api, site: S
     chosen = {"queue": incident.queue, "cause": outage["cause"], "until": LATER}
     assert len(client.get("/v1/dead-letters", params=chosen).json()["items"]) == 6
     chosen["fingerprints"] = outage["fingerprints"]
-    assert client.post("/v1/retries/retry-now", json=chosen).json()["retried"] == 2
-    assert client.post("/v1/redrives", json=chosen).json()["matched"] == 6
+    for state, count in ("retrying", 2), ("dead", 6):
+        body = chosen | {"verb": "redrive", "states": [state]}
+        assert client.post("/v1/runs", json=body).json()["done"] == count

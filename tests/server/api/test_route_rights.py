@@ -164,16 +164,14 @@ def test_a_hidden_thing_cannot_be_reached_through_a_filter_a_cursor_or_a_target(
     site: Site, clients: Clients, own: Scene, foreign: Scene
 ) -> None:
     def answers(other: Scene) -> list[object]:
-        picked: dict[str, object] = {"queue": None, "task_ids": [other["dead"]], "dry_run": True}
+        picked: dict[str, object] = {"queue": None, "task_ids": [other["dead"]]}
         attempts: list[tuple[str, dict[str, object]]] = [
-            ("list_dead_letters", {"redrive_id": other["redrive"]}),
-            ("list_redrives", {"after": other["redrive"]}),
-            ("list_audit", {"queue": None, "redrive_id": other["paused_redrive"]}),
+            ("list_dead_letters", {"redrive_id": other["run"]}),
+            ("list_audit", {"queue": None, "redrive_id": other["paused_run"]}),
             ("search", {"queue": None, "term": other["dead"]}),
             ("redrive_task", {"to_queue": other["queue"]}),
-            ("start_redrive", {"to_queue": other["queue"]}),
-            ("start_redrive", picked),
-            ("start_purge", picked),
+            ("preview_run", picked),
+            ("preview_run", picked | {"verb": "purge"}),
             ("list_runs", {"after": other["run"]}),
             ("list_dead_letters", {"queue": None, "task_ids": [other["dead"]]}),
             ("start_run", {"to_queue": other["queue"]}),
@@ -205,8 +203,8 @@ def test_the_audit_has_the_actor_the_login_and_the_reason_of_every_action(
 def check_that_it_only_reads(client: httpx.Client, scene: Scene, status: int) -> None:
     for route in READS:
         assert scene.ask(client, route).status_code == 200, route
-    for route in "start_redrive", "start_purge":
-        assert scene.ask(client, route, dry_run=True).json()["matched"] == 1
+    for verb in "redrive", "purge":
+        assert scene.ask(client, "preview_run", verb=verb).json()["matched"] == 1
     for route in WRITES:
         assert problem(scene.ask(client, route), status)["code"] == "read_only", route
 

@@ -7,7 +7,7 @@ from uuid import uuid4
 import httpx
 import pytest
 
-from tests.support.scenes import LATER, Scene
+from tests.support.scenes import Scene
 from tests.support.servers import Api, Site, problem
 from tests.support.waiting import wait_until
 
@@ -91,15 +91,12 @@ def test_a_list_of_ids_may_be_longer_than_a_filter(site: Site, client: httpx.Cli
     assert "100000" in problem(too_many, 400)["detail"]
 
 
-@pytest.mark.parametrize(
-    ("path", "more"), [("runs", '"verb": "redrive"'), ("redrives", f'"until": "{LATER}"')]
-)
 def test_a_patch_keeps_its_numbers_and_stays_out_of_the_log(
-    api: Api, site: Site, client: httpx.Client, path: str, more: str
+    api: Api, site: Site, client: httpx.Client
 ) -> None:
     def send(patch: str) -> httpx.Response:
-        body = f'{{{more}, "queue": "{queue}", "where": "kind=hush", "patch": {patch}}}'
-        return client.post(f"/v1/{path}", content=body, headers=JSON)
+        body = f'{{"verb": "redrive", "queue": "{queue}", "where": "kind=hush", "patch": {patch}}}'
+        return client.post("/v1/runs", content=body, headers=JSON)
 
     queue = site.queue()
     [task] = fail(site, queue, payload='{"a": 1999, "b": 1999.0, "kind": "hush"}')
@@ -121,7 +118,6 @@ def test_a_patch_keeps_its_numbers_and_stays_out_of_the_log(
         "c": "12345678901234567890.10",
         "kind": "hush",
     }
-    place = place.replace("redrives", "runs")
     assert "1999.0" in client.get(place).json()["patch"]
     assert api.client("viewer").get(place).json()["patch"] is None
     client.get("/v1/dead-letters", params={"queue": queue, "where": "kind=hush"})
@@ -179,9 +175,7 @@ def test_a_field_that_no_task_has_stops_only_what_destroys(
     assert client.post("/v1/runs", json=repair).json()["matched"] == 2
 
 
-def test_where_narrows_the_lists_and_the_released_actions(
-    api: Api, site: Site, client: httpx.Client
-) -> None:
+def test_where_narrows_the_lists_and_the_runs(api: Api, site: Site, client: httpx.Client) -> None:
     queue = site.queue(ladder=["1 hour"])
     for kind in "PERMANENT", "TRANSIENT":
         fail(site, queue, 2, '{"n": 1}', kind)
@@ -192,13 +186,14 @@ def test_where_narrows_the_lists_and_the_released_actions(
     for path in "groups", "totals", "timeline":
         rows = client.get(f"/v1/dead-letters/{path}", params=which).json()["items"]
         assert sum(row["count"] for row in rows) == 2
-    for path, count in (
-        ("retries/retry-now", "retried"),
-        ("dead-letters/archive", "archived"),
-        ("archive/restore", "restored"),
-        ("purges", "purged"),
+    for verb, state in (
+        ("redrive", "retrying"),
+        ("archive", "dead"),
+        ("restore", "archived"),
+        ("purge", "dead"),
     ):
-        assert client.post(f"/v1/{path}", json=which | {"until": LATER}).json()[count] == 2, path
+        body = which | {"verb": verb, "states": [state]}
+        assert client.post("/v1/runs", json=body).json()["done"] == 2, verb
     refusal = problem(api.client("viewer").get("/v1/dead-letters", params=which), 403)
     assert "inspector" in refusal["detail"]
 

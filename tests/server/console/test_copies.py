@@ -35,6 +35,7 @@ VARIANTS = (
     "/runs?unfinished=1",
     "/runs/redrive/new?task_ids={task_id}",
     "/causes/{fingerprint}?lane=charge&message=Key",
+    "/causes?queue={queue}&error_type=K*&lane=charge&message=Key",
     "/causes?redrive_id={run_id}",
     "/queues/{queue}?status=DEAD",
     "/search?term=x",
@@ -121,8 +122,7 @@ class Desk:
         """Open every page, without a filter and with one."""
         # An export of nothing is refused, and this archive is empty.
         for path in sorted({*tours.routes("GET")} - {"/archive/export.jsonl"}):
-            narrow = "&lane=charge&message=Key" if "/retries" in path else "&since=1h"
-            yield from (self.get(path), self.get(path + "?queue={queue}&error_type=K*" + narrow))
+            yield from (self.get(path), self.get(path + "?queue={queue}&error_type=K*&since=1h"))
         yield from map(self.get, VARIANTS)
 
     def form(self, button: str) -> tuple[httpx.URL, dict[str, str]]:

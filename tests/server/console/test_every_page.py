@@ -90,9 +90,9 @@ def hostile_pages(site: Site) -> list[str]:
     site.value("select rdq.runner_seen(%s, %s, '1', %s, null, 4)", *[HOSTILE] * 3)
     site.value("select rdq.refresh_queue_stats()")
     lists = ("causes", "dead-letters", "runs/redrive/new", "runs/purge/new", "lanes", "audit")
-    lists += ("retries", "archive", "runs/cancel/new", "dead-letters/by-runner")
+    lists += ("archive", "runs/cancel/new", "dead-letters/by-runner")
     return [
-        *(f"/retries/{retry}", f"/tasks/{retrying}", outage.cause),
+        *(f"/causes/{retry}", f"/tasks/{retrying}", outage.cause),
         *("/", f"/causes/{cause}", "/runners", "/doctor", "/queues", f"/queues/{queue}"),
         *(f"/{path}?queue={queue}" for path in lists),
         *(f"/tasks/{task}{rest}" for rest in ("", "/edit", "/compare?old=1&new=2")),
@@ -131,7 +131,7 @@ def test_empty_pages_and_refusals_are_as_good(
     addresses = ["/", "/runs/redrive/new", "/nowhere"]
     if FULL:  # these are made of the same parts
         addresses += ["/causes", "/dead-letters", "/queues", "/lanes", "/runs", "/audit"]
-        addresses += ["/search", "/runs/purge/new", "/retries", "/archive", "/runs/archive/new"]
+        addresses += ["/search", "/runs/purge/new", "/archive", "/runs/archive/new"]
     for address in addresses:
         inspector.visit(page, address)
         expect(page.locator(".empty, .problem")).to_be_visible()

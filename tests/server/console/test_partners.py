@@ -74,7 +74,7 @@ def test_a_confirmation_shows_what_a_lane_or_a_message_selects(shop: Shop, actio
 
 
 def test_retry_now_takes_only_the_cause_that_was_shown(shop: Shop) -> None:
-    cause = shop.ada.get(link(shop.ada.get("/retries"), "<strong>ConnectError"))
+    cause = shop.ada.get(link(shop.ada.get("/causes"), "<strong>ConnectError"))
     preview = shop.ada.get(link(cause, "Preview retry of 4 failing"))
     assert "Slow start Yes" in words(send(shop.ada, preview, "Start the redrive of 4"))
     assert shop.lanes("next_attempt_at <= now()") == ["initech"] * 4

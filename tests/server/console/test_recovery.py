@@ -105,16 +105,6 @@ def test_each_page_shows_the_latest_error_and_the_advice_follows_it(console: Api
     [row] = client.get(f"/v1{outage.causes}").json()["items"]
     assert (row["latest_error"], row["advice"][0]["code"]) == ("ApiError: no credit", "changed")
 
-    # A role whose grants were made by hand lacks the function, as an older schema does.
-    console.site.db.execute("alter function rdq.cause_advice rename to hidden")
-    try:
-        for path in (outage.causes, outage.cause):
-            assert "latest error: ApiError: no credit" in shown(console, path)
-        [row] = client.get(f"/v1{outage.causes}").json()["items"]
-        assert (row["latest_error"], row["advice"]) == (None, None)
-    finally:
-        console.site.db.execute("alter function rdq.hidden rename to cause_advice")
-
 
 def test_letters_from_before_recovery_was_on_are_left_to_a_person(console: Api) -> None:
     outage = Outage(console.site, {"globex": 4}, recover=None)
@@ -148,9 +138,10 @@ def test_a_cause_of_which_no_task_has_died_says_that_it_is_over_too(console: Api
 def test_an_operator_stops_a_recovery_and_resumes_it(console: Api) -> None:
     outage, ada = Outage(console.site, {None: 3}), visitor(console, "operator")
     recovering = ada.get(outage.cause)
-    stopped = ada.post(
-        outage.cause.replace("?", "/stop-recovery?"), data={"reason": "sent by hand"}
-    )
+    stop = {"cause": outage.fingerprint, "reason": "sent by hand"}
+    client = console.client(token=console.site.token(console.site.role("operator"), "ada"))
+    client.post(f"/v1/queues/{outage.queue}/recoveries/stop", json=stop).raise_for_status()
+    stopped = visitor(console, "operator").get(outage.cause)
     pages = recovering, stopped
     assert ['<a class="button primary"' in page.text for page in pages] == [False, True]
     assert outage.states() == ["STOPPED"]

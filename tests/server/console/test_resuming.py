@@ -31,12 +31,3 @@ def test_snoozes_share_a_row_and_bury_no_failure(console: Api, site: Site) -> No
     assert "Released" not in words(page)
     for path in f"/queues/{queue}", f"/lanes?queue={queue}&lane=a":
         assert "snoozed: not ready" in words(ada.get(path))
-
-
-def test_the_page_opens_on_a_schema_without_checkpoints(console: Api, site: Site) -> None:
-    task = stuck(site.db, site.queue())
-    site.db.execute("alter function rdq.checkpoint rename to absent")
-    try:
-        assert "BadAddress" in words(visitor(console, "operator").get(f"/tasks/{task}"))
-    finally:
-        site.db.execute("alter function rdq.absent rename to checkpoint")

@@ -100,8 +100,7 @@ def test_a_capability_shows_its_share_of_its_own_queues_and_no_other_site_can_us
     assert target.tour(client) == (refused | (EMPTY if "card" in secrets else EXPORTS), secrets)
     refused, secrets = target.tour(visitor(console, capability, queues=[console.site.queue()]))
     named = {name for name in ROUTES if re.search("{(?!verb)", name) and "export" not in name}
-    # The page of a cause that is not retrying is empty, as for anybody.
-    assert refused >= (ACTIONS - FOR_ADMINS) | named - {"GET /retries/{fingerprint}"}
+    assert refused >= (ACTIONS - FOR_ADMINS) | named
     assert not secrets
 
 

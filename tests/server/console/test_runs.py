@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from html import unescape
 
 from rdq_admin.operations import runs
+from rdq_runner.database.enumerations import AUDIT_ACTIONS
 from tests.support.browsers import ENVIRONMENT, visitor, words
 from tests.support.incidents import Incident, link, send
 from tests.support.servers import Api, Site
@@ -234,3 +235,44 @@ def test_a_read_only_console_under_a_prefix_has_its_links_there_and_no_buttons(
         assert "This console is read-only" in words(client.get(incident.preview))
     assert "Deaths by code version" in shown
     assert not re.search(r'(href|src|action)="(?!#|/ops/)|/ops/ops|/new|/note', shown)
+
+
+def test_a_halted_redrive_names_the_tasks_that_wait_for_a_retry(console: Api) -> None:
+    incident, ada = Incident(console.site, 30), visitor(console, "operator")
+    path = send(ada, ada.get(incident.preview), "Start").url.path
+    failed = incident.value("""
+        select array_agg(c.task_id::text)
+        from rdq.claim(array[%s], 'test', 100) c,
+          rdq.fail(c.task_id, c.claim_token, 'KeyError', 'KeyError', retry_after => '90 minutes')""")
+    tick = "select rdq.tick()"
+    wait_until(lambda: console.site.value(tick) and incident.runs("state") == [("HALTED",)])
+    page, setback = ada.get(path), "10 of 10 failed again: KeyError, the same cause"
+    assert f"{setback}; next attempt in " in words(page)
+    assert all(f'href="/tasks/{task_id}"' in page.text for task_id in failed)
+    run = console.client("viewer").get(f"/v1{path}").json()
+    assert (run["setback"], run["retrying"]) == (setback, 10)
+    [failure] = run["failures"]
+    assert (sorted(failure["task_ids"]), failure["same_cause"]) == (sorted(failed), True)
+
+
+def test_a_stored_run_with_a_canary_and_every_action_of_the_audit_are_shown(console: Api) -> None:
+    incident, ada = Incident(console.site), visitor(console, "operator")
+    run_id = incident.start()
+    incident.work(None)
+    console.site.db.execute(
+        "update rdq.run set window_name = 'canary', window_first = 2, window_growth = null,"
+        " halts_early = true, state = 'CANCELLED', state_code = 'trial_failed',"
+        " finished_at = now() where run_id = %s",
+        [run_id],
+    )
+    incident.value(
+        "select rdq._audit(action, %s, redrive_id => %s) from unnest(%s::text[]) action",
+        *(run_id, [*AUDIT_ACTIONS]),
+    )
+    assert "Redrive of 3 tasks" in words(ada.get(f"/runs/{run_id}").raise_for_status())
+    assert str(run_id) in ada.get("/runs").text
+    assert console.client("viewer").get(f"/v1/runs/{run_id}").json()["done"] == 3
+    first = ada.get(f"/audit?queue={incident.queue}")
+    audit = words(first) + words(ada.get(link(first, "Next page")))
+    for action in (*AUDIT_ACTIONS, "redrive_where", "retry_now_batch"):
+        assert f"Action {action} " in audit

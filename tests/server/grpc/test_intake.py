@@ -18,7 +18,7 @@ from grpc_health.v1.health_pb2 import HealthCheckRequest, HealthCheckResponse
 from grpc_health.v1.health_pb2_grpc import HealthStub
 
 from rdq_runner.text.extras import install_command
-from rdq_server.core import causes, dead_letters, released, runs, tasks
+from rdq_server.core import causes, dead_letters, runs, tasks
 from rdq_server.grpc.messages import SERVICE
 from tests.sdks.support import run
 from tests.support.commands import ROOT
@@ -50,7 +50,6 @@ def test_every_field_of_a_response_is_one_that_the_core_fills():
     shapes = {
         "Task": tasks.TaskDetails,
         "DeadLetter": dead_letters.DeadLetter,
-        "RedriveWhereResponse": released.RedriveStart,
     }
     for name, shape in shapes.items():
         fields = SERVICE.file.message_types_by_name[name].fields_by_name
@@ -60,7 +59,7 @@ def test_every_field_of_a_response_is_one_that_the_core_fills():
         "CommonField": causes.CommonField,
         "CauseNote": causes.CauseNote,
         "PreviewRunResponse": runs.RunPreview,
-        "StartRunResponse": runs.RunStart,
+        "StartRunResponse": runs.Run,
         "Run": runs.Run,
         "RunTask": runs.RunTask,
         "RevertRunResponse": runs.Reverted,
@@ -153,7 +152,6 @@ def test_every_method_needs_a_valid_token_and_its_right(stub, site, api):
         "SetCheckpoint": ({"task_id": task_id, "checkpoint": "1"}, "NOT_FOUND RD003"),
         "ListDeadLetters": (where, "NOT_FOUND RD001"),
         "Redrive": ({"task_id": task_id}, "NOT_FOUND RD003"),
-        "RedriveWhere": (where, "PERMISSION_DENIED RD007"),
     }
     assert {*requests} == {*SERVICE.methods_by_name}
     elsewhere = stub("producer", "operator", queues=[site.queue()])
@@ -199,7 +197,7 @@ def test_bad_requests_and_those_over_a_limit_store_nothing(stub, site, api):
         assert call.refusal("ListDeadLetters", data=data) == wrong
     for fields in ({"filter": {"queue": ""}}, {"page_size": 1001}, {"page_token": "x"}):
         assert call.refusal("ListDeadLetters", **fields) == wrong
-    assert call.refusal("RedriveWhere", filter={"queue": queue}) == wrong
+    assert call.refusal("StartRun", verb="redrive") == wrong
     assert call.refusal("Redrive", task_id=str(uuid4()), patch="[") == wrong
     assert call.refusal("GetTask") == wrong
     assert (count(site, queue), api.metric("rdq_server_body_bytes")) == (0, 0)
@@ -248,11 +246,11 @@ def test_a_call_that_is_cancelled_while_its_token_is_checked_harms_nobody(stub, 
 
 def test_a_call_that_ends_unread_is_recorded_as_cancelled_and_an_empty_one_as_invalid(stub, api):
     def recorded():
-        lines = [json.loads(line) for line in api.log.splitlines() if ".RedriveWhere" in line]
+        lines = [json.loads(line) for line in api.log.splitlines() if ".RevertRun" in line]
         return [line["status"] for line in lines]
 
     metadata, ended, before = stub("operator").metadata, threading.Event(), len(recorded())
-    method = api.channel.stream_unary(f"/{SERVICE.full_name}/RedriveWhere")
+    method = api.channel.stream_unary(f"/{SERVICE.full_name}/RevertRun")
     leaving = method.future(iter(ended.wait, True), metadata=metadata)
     empty = method.future(iter([]), metadata=metadata)  # behind the other, which so has arrived
     assert empty.code() == grpc.StatusCode.INVALID_ARGUMENT
@@ -279,13 +277,12 @@ def test_dead_letters_are_listed_in_pages_and_redriven(stub, site):
     assert (json.loads(patched), emptied) == ({"n": 12345678901234567890}, b"")
 
     where["until"] = site.value("select now()")
-    preview = call("RedriveWhere", filter=where, dry_run=True)
-    assert (preview.matched, preview.redrive_id, len(preview.groups)) == (3, "", 1)
-    how = {"canary": 0, "halt_at": 0, "spread": timedelta(seconds=1), "idempotency_key": "k"}
-    started, again = (call("RedriveWhere", filter=where, **how) for _ in range(2))
-    assert (started.matched, started.redrive_id) == (3, again.redrive_id)
-    halt_at = "select halt_at from rdq.run where run_id = %s"
-    assert site.value(halt_at, started.redrive_id) is None
+    preview = call("PreviewRun", verb="redrive", filter=where)
+    assert (preview.matched, len(preview.groups)) == (3, 1)
+    how = {"slow_start": False, "spread": timedelta(seconds=1), "request_id": "k"}
+    started, again = (call("StartRun", verb="redrive", filter=where, options=how) for _ in range(2))
+    assert (started.matched, started.run_id) == (3, again.run_id)
+    assert started.options["per_second"] == 3
 
 
 def test_a_request_must_arrive_in_time_and_health_follows_the_database(site):

@@ -1,7 +1,6 @@
 """Runs and causes over gRPC."""
 
 import json
-from datetime import UTC, datetime
 from uuid import uuid4
 
 import grpc
@@ -12,7 +11,6 @@ from tests.support.stubs import LISTEN, Stub, connect
 from tests.support.waiting import wait_until
 
 WRONG = "INVALID_ARGUMENT RD002"
-LATER = datetime(2999, 1, 1, tzinfo=UTC)
 
 
 def die(call, queue, count, payload='{"n": 1}'):
@@ -60,7 +58,6 @@ def test_an_empty_list_or_text_never_widens_a_filter(stub, site):
     ids = {"task_ids": {"values": [task_id] * 100_001}}
     assert call.refusal("StartRun", verb="purge", filter=ids) == WRONG
     ids = {"task_ids": {"values": [task_id, *(str(uuid4()) for _ in range(1500))]}}
-    assert call.refusal("RedriveWhere", filter=ids | {"until": LATER}, task_ids=[task_id]) == WRONG
     seen = call("PreviewRun", verb="purge", filter=ids)
     assert (seen.matched, dict(seen.left_out)) == (1, {"unknown": 1500})
 
@@ -109,7 +106,7 @@ def test_watchers_are_limited_and_end_with_their_client_token_or_server(site):
         assert {json.loads(line)["level"] for line in api.log.splitlines()} == {"info"}, api.log
 
 
-def test_a_cause_is_found_noted_and_redriven_slowly_by_the_released_method(stub, site):
+def test_a_cause_is_found_noted_and_redriven_slowly(stub, site):
     call, queue = stub("producer", "operator"), site.queue()
     die(call, queue, 20, '{"currency": "NOR"}')
     [cause] = call("ListCauses", filter={"queue": queue}).causes
@@ -122,8 +119,8 @@ def test_a_cause_is_found_noted_and_redriven_slowly_by_the_released_method(stub,
     call("NoteCause", **noted, ticket_url="")
     [note] = call("FindCauseNotes", queue=queue).cause_notes
     assert (note.state, note.note, note.ticket_url) == (note.ACKNOWLEDGED, "a", "")
-    started = call("RedriveWhere", filter=which | {"until": LATER}, slow_start=True)
-    assert (started.matched, started.sent) == (20, 10)
+    started = call("StartRun", verb="redrive", filter=which)
+    assert (started.matched, started.done) == (20, 10)
 
 
 def test_a_recovery_is_found_stopped_and_resumed(stub, site):

@@ -64,7 +64,7 @@ def test_one_token_cannot_take_the_whole_pool(site: Site, api: Api) -> None:
     token, other = site.token(site.role("viewer")), api.client("worker")
     with psycopg.connect(site.dsn) as blocker:
         blocker.execute("lock rdq.run")
-        greedy = [ask(api, token, "GET /v1/purges") for _ in range(20)]
+        greedy = [ask(api, token, "GET /v1/runs") for _ in range(20)]
         wait_until(lambda: site.value(BLOCKED, site.login) >= 8)
         assert other.post("/v1/heartbeats", json={"tasks": []}).is_success
     assert {connection.recv(12) for connection in greedy} == {b"HTTP/1.1 200"}

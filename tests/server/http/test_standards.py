@@ -17,9 +17,7 @@ TASK = {"handler": "h", "payload": "x"}
 def test_head_is_get_without_the_body_on_every_route(site: Site, api: Api) -> None:
     client, queue = api.client("admin"), site.queue()
     task = site.value("select rdq.submit(%s, 'h', 'x')", queue)
-    names = dict.fromkeys(("task_id", "redrive_id", "purge_id", "run_id"), task) | {
-        "fingerprint": "0" * 16
-    }
+    names = dict.fromkeys(("task_id", "run_id"), task) | {"fingerprint": "0" * 16}
     routes = client.get("/openapi.json").json()["paths"]
     paths = [path.format(queue=queue, **names) for path in routes if "get" in routes[path]]
     for path in (*paths, "/healthz", "/readyz", "/metrics", "/sign-in"):
@@ -37,7 +35,7 @@ def test_head_of_an_event_stream_ends_at_once(site: Site, api: Api) -> None:
     site.value(f"{bury} from generate_series(1, 3)", queue)
     start = "select run_id from rdq.start_run('redrive', jsonb_build_object('queue', %s::text), %s)"
     run = site.value(start, queue, '{"per_second": 0.01, "slow_start": false}')
-    head = client.head(f"/v1/redrives/{run}/events")
+    head = client.head(f"/v1/runs/{run}/events")
     assert head.headers["content-type"].startswith("text/event-stream")
     wait_until(lambda: api.metric("rdq_server_streams") == 0)
 
@@ -91,26 +89,28 @@ def test_a_structured_string_is_the_same_key_as_its_content(
     assert [each["outcome"] for each in answers].count("new") == 1
 
 
-def test_a_key_that_was_stored_with_its_quotes_keeps_its_tasks(site: Site, api: Api) -> None:
+@pytest.mark.parametrize(("sent", "stored"), [('"abc"', "abc"), (r'"\"abc\""', r'"\"abc\""')])
+def test_a_repeated_request_finds_the_tasks_that_are_stored_under_its_key(
+    site: Site, api: Api, sent: str, stored: str
+) -> None:
     role, queue = site.role("producer"), site.queue()
     client, path = api.client(token=site.token(role)), f"/v1/queues/{queue}/tasks"
-    single, first = (str(idempotent_id(role, queue, '"abc"', line)) for line in (None, 0))
-    for stored in (single, first):
-        site.value("select rdq.submit(%s, 'h', 'x', task_id => %s)", queue, stored)
-    key = {"Idempotency-Key": '"abc"'}
+    single, first = (str(idempotent_id(role, queue, stored, line)) for line in (None, 0))
+    for task_id in (single, first):
+        site.value("select rdq.submit(%s, 'h', 'x', task_id => %s)", queue, task_id)
+    key = {"Idempotency-Key": sent}
     again = client.post(path, json=TASK, headers=key).json()
     assert again == {"task_id": single, "outcome": "known"}
     batch = f"{json.dumps(TASK)}\n" * 2
     lines = client.post(path, content=batch, headers={**key, "content-type": NDJSON}).iter_lines()
     assert [tuple(json.loads(line).values()) for line in lines] == [
         (first, "known"),
-        (str(idempotent_id(role, queue, "abc", 1)), "new"),
+        (str(idempotent_id(role, queue, stored, 1)), "new"),
     ]
 
 
-@pytest.mark.parametrize("stored", ["abc", '"abc"'])
-def test_a_bulk_redrive_is_found_by_a_structured_key(site: Site, api: Api, stored: str) -> None:
-    client, chosen = api.client("admin"), {"queue": site.queue(), "until": "2100-01-01T00:00:00Z"}
-    first = client.post("/v1/redrives", json={**chosen, "request_id": stored})
-    again = client.post("/v1/redrives", json=chosen, headers={"Idempotency-Key": '"abc"'})
-    assert again.json()["redrive_id"] == first.json()["redrive_id"]
+def test_a_run_is_found_by_a_structured_key(site: Site, api: Api) -> None:
+    client, chosen = api.client("admin"), {"verb": "redrive", "queue": site.queue()}
+    first = client.post("/v1/runs", json={**chosen, "request_id": "abc"})
+    again = client.post("/v1/runs", json=chosen, headers={"Idempotency-Key": '"abc"'})
+    assert again.json()["run_id"] == first.json()["run_id"]

@@ -37,10 +37,10 @@ def test_the_provider_leads_back_to_the_page_whose_refresh_does_not_prolong_the_
     start = "select run_id from rdq.start_run('redrive', jsonb_build_object('queue', %s::text))"
     redrive = door.site.value(start, queue)
     page = open_tab(tabs, door)
-    page.goto(f"/redrives/{redrive}")
+    page.goto(f"/runs/{redrive}")
     page.get_by_role("link", name="single sign-on").click()
     page.get_by_role("button", name="grace").first.click()
-    page.wait_for_url(f"/redrives/{redrive}")
+    page.wait_for_url(f"/runs/{redrive}")
     [before] = page.context.cookies(door.url.replace("http:", "https:"))
     page.wait_for_event("framenavigated")
     assert before in page.context.cookies()

@@ -91,7 +91,7 @@ def test_a_right_token_signs_in_once_and_an_unverified_address_is_not_the_actor(
 ) -> None:
     visitor.ask(back := authorize(visitor, email="boss@shop.example"))
     assert visitor.role() == "night_shift"
-    assert ">u17 (boss@shop.example)<" in visitor.ask("/redrives").text
+    assert ">u17 (boss@shop.example)<" in visitor.ask("/runs").text
     assert visitor.ask(back).status_code == 403
     assert not any(secret in door.log for secret in (SECRET, Forger.token, "secret-code"))
 
@@ -143,7 +143,7 @@ def test_groups_and_address_come_from_userinfo_if_the_token_has_no_groups(visito
     info = {"sub": "u17", "groups": ["sre"], "email": "ada@shop.example", "email_verified": True}
     visitor.ask(authorize(visitor, info=info, groups=None))
     assert visitor.role() == "night_shift"
-    assert ">ada@shop.example<" in visitor.ask("/redrives").text
+    assert ">ada@shop.example<" in visitor.ask("/runs").text
 
 
 @pytest.mark.parametrize(

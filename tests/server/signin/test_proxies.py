@@ -59,7 +59,7 @@ def test_a_unix_socket_needs_no_secret_and_passwords_are_then_off(strict: Site) 
             assert visitor.role() is None
             visitor.headers |= {"x-forwarded-email": "ada", "x-forwarded-groups": "sre"}
             assert visitor.role() == "night_shift"
-            assert "Sign out" not in visitor.ask("/redrives").text
+            assert "Sign out" not in visitor.ask("/runs").text
 
 
 def test_a_host_application_says_who_is_there(strict: Site) -> None:
@@ -82,7 +82,7 @@ def test_a_host_application_says_who_is_there(strict: Site) -> None:
             assert (await client.get("/careless/", headers=ADA)).status_code == 303
             assert "in front of" in (await client.get("/rdq/", follow_redirects=True)).text
             client.headers["scope"] = "on-call"
-            assert "Ada Lovelace" in (await client.get("/rdq/redrives")).text
+            assert "Ada Lovelace" in (await client.get("/rdq/runs")).text
             assert (await client.get("/rdq/sign-in?next=/admin")).headers["location"] == "/rdq/"
 
     asyncio.run(visit())

@@ -27,7 +27,7 @@ def test_a_cookie_counts_only_in_time_with_a_known_key_and_a_granted_role(
     visitor: Visitor, strict: Site, cookie: dict[str, Any], counts: bool
 ) -> None:
     visitor.cookies[COOKIE] = session(strict, **{"role": "lookers", **cookie})
-    assert visitor.ask("/redrives").status_code == (200 if counts else 303)
+    assert visitor.ask("/runs").status_code == (200 if counts else 303)
 
 
 @pytest.mark.parametrize(
@@ -45,15 +45,15 @@ def test_a_session_ends_with_its_role(visitor: Visitor, strict: Site, change: st
     visitor.sign_in(role := strict.role("viewer"))
     assert visitor.role() == role
     strict.db.execute(change.format(role=role, login=strict.login))
-    assert visitor.ask("/redrives").headers["location"].startswith("/sign-in")
+    assert visitor.ask("/runs").headers["location"].startswith("/sign-in")
 
 
 @pytest.mark.parametrize(
     ("headers", "renews"),
     [
-        ({"sec-fetch-mode": "navigate", "sec-fetch-user": "?1", "referer": "{}/redrives"}, True),
+        ({"sec-fetch-mode": "navigate", "sec-fetch-user": "?1", "referer": "{}/runs"}, True),
         ({"sec-fetch-mode": "navigate", "referer": "{}/causes"}, True),
-        ({"sec-fetch-mode": "navigate", "referer": "{}/redrives"}, False),
+        ({"sec-fetch-mode": "navigate", "referer": "{}/runs"}, False),
         ({"sec-fetch-mode": "cors", "referer": "{}/causes"}, False),
     ],
 )

@@ -31,7 +31,7 @@ def test_every_copy_ends_on_every_server_and_other_sessions_go_on(door: Api, str
     with strict.serve(env=KEYS) as started_later:
         for api in (door, started_later):
             for cookie in (older, renewed.cookies[COOKIE]):
-                answer = holding(api, cookie).ask("/redrives")
+                answer = holding(api, cookie).ask("/runs")
                 assert (answer.status_code, answer.headers.get("set-cookie")) == (303, None)
             assert holding(api, elsewhere.cookies[COOKIE]).role() == "lookers"
     person.sign_in("lookers")

@@ -42,7 +42,7 @@ class Visitor:
 
     def role(self) -> str | None:
         """Return the role that a page shows."""
-        response = self.ask("/redrives")
+        response = self.ask("/runs")
         assert response.status_code in (200, 303, 403), response.text
         found = re.search("Role <code>(.*?)</code>", response.text)
         return found[1] if found else None

@@ -44,7 +44,7 @@ async def show(page: Page) -> View:
     task_id = task["task_id"]
     [brief], [queue], attempts, audit, sources, [origin] = await page.read(
         call("envelope", task_id=task_id, brief=True),
-        queries.queue_row(task["queue"]),
+        queries.queue_settings(task["queue"]),
         query("history", task_id=task_id, max_rows=ATTEMPTS, before=page.parse("before", int)),
         queries.audit_without_payloads({"task_id": task_id}, AUDIT_ROWS, None),
         queries.sources(task["queue"]),
