@@ -137,7 +137,7 @@ def test_events_arrive_while_their_stream_is_open(client: httpx.Client, site: Si
     start = """select run_id from rdq.start_run('redrive',
         jsonb_build_object('queue', %s::text, 'dead_reason', 'CANCELLED'),
         '{"per_second": 0.001, "slow_start": false}')"""
-    path = f"/v1/redrives/{site.value(start, queue)}"
+    path = f"/v1/runs/{site.value(start, queue)}"
     with client.stream("GET", f"{path}/events") as stream:
         events = (line for line in stream.iter_lines() if line.startswith("data:"))
         assert "PAUSED" not in next(events)

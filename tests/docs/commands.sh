@@ -25,7 +25,7 @@ rdq-runner dlq versions payments --handler charge   # has the fix run?
 rdq-runner dlq note payments 0123456789abcdef --resolved-in v13
 rdq-runner dlq notes --queue payments               # REOPENED if a cause is back
 rdq-runner dlq regroup --queue payments
-rdq-runner dlq redrive --queue payments --cause 0123456789abcdef --slow-start --per-second 200 --watch
+rdq-runner dlq redrive --queue payments --cause 0123456789abcdef --per-second 200 --watch
 rdq-runner runs list
 rdq-runner runs tasks  01980000-0000-7000-8000-000000000000 --state succeeded
 rdq-runner runs watch  01980000-0000-7000-8000-000000000000

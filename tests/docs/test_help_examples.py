@@ -20,13 +20,11 @@ from tests.support.night_page import ID
 warm, database, db = cli.warm, cli.database, cli.db
 
 LINES = "".join(blocks("docs/reference/commands.md", "sh")).replace("\\\n", "").splitlines()
-# The superseded groups are not on that page, but their help has examples too.
-OLDER = "\n".join(each.help for path, each in EVERYTHING.items() if path[0] in ("redrive", "purge"))
-LINES += re.findall(r"(?m)^ +(rdq-runner .*)", OLDER.replace("\\\n", ""))
 FAILED = "select rdq.submit('payments', 'charge', 'x', lane => 'acme', error => '%s')"
 TIMEOUT = FAILED % json.dumps({"class": "PERMANENT", "type": "Timeout"})
 TIMEOUTS = f"{TIMEOUT} from generate_series(1, 12)"
-START = """select run_id::text from rdq.start_run(%s, '{"queue": "payments"}', max_tasks => 1)"""
+START = """
+select run_id::text from rdq.start_run('redrive', '{"queue": "payments"}', max_tasks => 1)"""
 BEFORE = {
     "*Timeout*": TIMEOUT,
     "30 days ago": f"{TIMEOUT}; update rdq.dead set dead_at = dead_at - interval '2 months'",
@@ -50,11 +48,10 @@ def test_an_example_succeeds(line, db, connect, database, tmp_path, monkeypatch)
     for words, statements in BEFORE.items():
         if words in line:
             db.execute(statements)
-    if group := re.match(r"rdq-runner (runs|redrive|purge) (\w+)", line):
+    if command := re.match(r"rdq-runner runs (\w+)", line):
         db.execute(TIMEOUTS)
-        verb = "purge" if group[1] == "purge" else "redrive"
-        [(run_id,)] = db.execute(START, [verb])
-        if group[2] == "resume":
+        [(run_id,)] = db.execute(START)
+        if command[1] == "resume":
             db.execute("select rdq.pause_run(%s)", [run_id])
         line = line.replace(ID, run_id)
     elif line.startswith("rdq-runner reset"):

@@ -174,3 +174,21 @@ def test_its_script_for_psql_needs_only_an_empty_database(bare, monkeypatch):
     monkeypatch.chdir(ROOT)
     printed = [line.rstrip() for line in paste(bare, script).splitlines()]
     assert shown in "\n".join(printed)
+
+
+@pytest.mark.parametrize(("is_fixed", "state", "sent"), [(True, "DONE", 25), (False, "HALTED", 10)])
+def test_its_redrive_sends_ten_and_the_rest_only_after_a_fix(is_fixed, state, sent, database, db):
+    db.execute("select rdq.create_queue('orders')")
+    failed = "select rdq.submit('orders', 'ship', 'x', error => %s) from generate_series(1, 25)"
+    db.execute(failed, ['{"class": "PERMANENT"}'])
+    paste(database, *blocks(PAGE, "sql", "Recovery"))
+
+    fail = "rdq.fail(task_id, claim_token, 'E', error_class => 'PERMANENT')"
+    report = "rdq.succeed(task_id, claim_token)" if is_fixed else fail
+    rounds = []
+    while claimed := db.execute(f"select {report} from rdq.claim('{{orders}}', 'w', 25)").rowcount:
+        rounds.append(claimed)
+        let_pass(db, timedelta(seconds=2))
+        db.execute("select rdq.tick()")
+    assert (rounds[0], sum(rounds)) == (10, sent)
+    assert db.execute("select state from rdq.runs").fetchall() == [(state,)]
