@@ -184,7 +184,7 @@ def test_its_redrive_sends_ten_and_the_rest_only_after_a_fix(is_fixed, state, se
     paste(database, *blocks(PAGE, "sql", "Recovery"))
 
     fail = "rdq.fail(task_id, claim_token, 'E', error_class => 'PERMANENT')"
-    report = "rdq.succeed(task_id, claim_token)" if is_fixed else fail
+    report = "rdq.complete(task_id, claim_token)" if is_fixed else fail
     rounds = []
     while claimed := db.execute(f"select {report} from rdq.claim('{{orders}}', 'w', 25)").rowcount:
         rounds.append(claimed)
