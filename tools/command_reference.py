@@ -3,7 +3,6 @@
 python -m tools.command_reference     writes the page
 """
 
-import copy
 import inspect
 import re
 import textwrap
@@ -21,15 +20,10 @@ PATH = FOLDER / "commands.md"
 HEAD = """\
 # Commands
 
-These are the commands of `rdq-runner`, as `--help` describes them. The older groups `redrive` and
-`purge` still work, and do what `runs` does.
+These are the commands of `rdq-runner`, as `--help` describes them.
 [Command line](command-line.md) has the conventions that they share.
 
 <!-- `make reference` writes this page, from the help of each command. -->"""
-
-SUPERSEDED = """\
-[Slow start](runs.md#slow-start) has superseded the following options. They still work, but `--help`
-does not list them."""
 
 Option = tuple[str, str]
 """How an option is written, and what it means."""
@@ -57,8 +51,6 @@ def write() -> None:
 def _below(parent: click.Context) -> Iterator[click.Context]:
     if isinstance(parent.command, click.Group):
         for name, command in sorted(parent.command.commands.items()):
-            if command.hidden:
-                continue
             context = click.Context(command, parent, name, **command.context_settings)
             yield context
             yield from _below(context)
@@ -67,16 +59,6 @@ def _below(parent: click.Context) -> Iterator[click.Context]:
 def _options(context: click.Context) -> list[Option]:
     options = (each for each in context.command.params if isinstance(each, click.Option))
     return [record for option in options if (record := option.get_help_record(context))]
-
-
-def _superseded(context: click.Context) -> Iterator[Option]:
-    """Yield the options that the help hides."""
-    for option in context.command.params:
-        if isinstance(option, click.Option) and option.hidden:
-            shown = copy.copy(option)
-            shown.hidden = False
-            if record := shown.get_help_record(context):
-                yield record
 
 
 def _entry(context: click.Context, shared: list[Option]) -> Iterator[str]:
@@ -93,9 +75,6 @@ def _entry(context: click.Context, shared: list[Option]) -> Iterator[str]:
         yield _table(own)
     if flags := [f"`{option[0].split()[0]}`" for option in options if option in shared]:
         yield f"[Shared options](#shared-options): {', '.join(flags)}"
-    if superseded := [*_superseded(context)]:
-        yield SUPERSEDED
-        yield _table(superseded)
 
 
 def _table(options: list[Option]) -> str:

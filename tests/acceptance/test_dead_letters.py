@@ -37,7 +37,8 @@ WELL: Final = DEAD // 20
 RUNNER: Final = "postgres"
 """Whom the audit names for what a runner decides: its role."""
 
-CANARY: Final = 20
+FIRST: Final = 10
+"""So many are tried before a slow start sends more."""
 PER_SECOND: Final = 200
 EDITED: Final = 3
 PATIENCE_SECONDS: Final = 30 + DEAD // 50
@@ -204,15 +205,13 @@ def bring_the_bank_back(tonight: Night) -> None:
 
 def redrive_what_the_bank_refused(tonight: Night, group: Row) -> None:
     which = ["--queue", "payments", "--fingerprint", group["fingerprint"]]
-    shown = tonight.ada.document(
-        "dlq", "redrive", *which, "--slow-start", "--dry-run", exits=Exit.WOULD_CHANGE
-    )
+    shown = tonight.ada.document("dlq", "redrive", *which, "--dry-run", exits=Exit.WOULD_CHANGE)
     assert (shown["matched"], shown["warnings"]) == (REFUSED, [])
     refused = tonight.evidence.died_of("ConnectionRefusedError")
     before = len(tonight.bank.paid)
 
     producer = Producer(tonight.dsn)
-    pace = ["--canary", CANARY, "--per-second", PER_SECOND, "--reason", "the bank is back"]
+    pace = ["--per-second", PER_SECOND, "--reason", "the bank is back"]
     with producer.busy():
         wait_until(lambda: producer.submitted)
         tonight.watch.lap("the bank is back")
@@ -225,7 +224,7 @@ def redrive_what_the_bank_refused(tonight: Night, group: Row) -> None:
     tonight.evidence.wait_for_success(producer.submitted)
     once = ("FAILED 0 v1", "FAILED 0 v1", "SUCCEEDED 1 v1")
     assert tonight.evidence.histories(refused) == {once}
-    assert tonight.evidence.audited(end["redrive_id"]) == [
+    assert tonight.evidence.audited(end["run_id"]) == [
         ("ada", "redrive_where", REFUSED, "the bank is back"),
         (RUNNER, "finish_redrive", REFUSED, None),
     ]
@@ -239,7 +238,7 @@ def check_that_fresh_ones_were_served(
 ) -> None:
     """Check that who came meanwhile did not wait for the redrive: half of it is time enough.
 
-    That is half of its schedule, which begins after the canary. Runners that fall behind the pace
+    That is half of its schedule, which begins after the first ten. Runners that fall behind the pace
     take longer, and then a fresh task rightly waits for all that were due before it.
     """
     assert len(fresh) > 10
@@ -267,7 +266,7 @@ def check_that_fresh_ones_were_served(
         join rdq.attempt a on a.task_id = t.id
         where t.id = any (%s)
         """,
-        [CANARY, redriven, (len(redriven) - CANARY) / PER_SECOND / 2, fresh],
+        [FIRST, redriven, (len(redriven) - FIRST) / PER_SECOND / 2, fresh],
     ).fetchall()
     assert early > 0
     assert started_late == 0
@@ -275,14 +274,14 @@ def check_that_fresh_ones_were_served(
 
 
 def check_the_pace(tonight: Night, task_ids: list[UUID]) -> None:
-    """Check that the canary had come back when the rest began, and how long the rest took."""
+    """Check that one of the first had come back when the rest began, and how long the rest took."""
     attempts = tonight.db.execute(
         "select started_at, finished_at from rdq.attempt"
         " where task_id = any (%s) and life = 1 order by started_at",
         [task_ids],
     ).fetchall()
-    canary, rest = attempts[:CANARY], attempts[CANARY:]
-    decided_at = max(finished_at for _, finished_at in canary)
+    first, rest = attempts[:FIRST], attempts[FIRST:]
+    decided_at = min(finished_at for _, finished_at in first)
     assert decided_at < rest[0][0]
     took = (rest[-1][0] - decided_at).total_seconds()
     assert took > 0.9 * len(rest) / PER_SECOND
@@ -290,39 +289,37 @@ def check_the_pace(tonight: Night, task_ids: list[UUID]) -> None:
 
 def redrive_the_bug_too_early(tonight: Night, group: Row, runner: Watched) -> str:
     which = ["--queue", "payments", "--fingerprint", group["fingerprint"]]
-    shown = tonight.ada.document(
-        "dlq", "redrive", *which, "--slow-start", "--dry-run", exits=Exit.WOULD_CHANGE
-    )
+    shown = tonight.ada.document("dlq", "redrive", *which, "--dry-run", exits=Exit.WOULD_CHANGE)
     assert shown["matched"] == YEN
     assert [warning.partition(" ")[0] for warning in shown["warnings"]] == [str(YEN)] * 2
     assert "AMBIGUOUS" in shown["warnings"][0]
     assert "under code version v1, which is still the newest" in shown["warnings"][1]
 
     yen = tonight.evidence.died_of("KeyError")
-    pace = ["--canary", CANARY, "--per-second", PER_SECOND, "--reason", "it may work now"]
+    pace = ["--per-second", PER_SECOND, "--reason", "it may work now"]
     with psycopg.connect(tonight.dsn, autocommit=True) as listener:
         listener.execute("listen rdq_redrive")
         end = tonight.ada.row(
             "dlq", "redrive", *which, *pace, "--watch", "--yes", exits=Exit.STOPPED
         )
         [notice] = listener.notifies(timeout=LONGEST_SECONDS, stop_after=1)
-    redrive_id = str(end["redrive_id"])
+    redrive_id = str(end["run_id"])
     assert json.loads(notice.payload)["redrive_id"] == redrive_id
     assert json.loads(notice.payload)["state"] == "HALTED"
 
     wait_until(lambda: listed(tonight.ada, redrive_id)["undecided"] == 0)
-    canary = listed(tonight.ada, redrive_id)
-    assert counts(canary) == ("HALTED", YEN, CANARY, 0, CANARY, 0)
-    assert f" of a canary of {CANARY} died again: " in canary["state_reason"]
-    assert tonight.evidence.dead(yen, life=1) == CANARY
-    assert tonight.evidence.dead(yen, life=0) == YEN - CANARY
+    run = listed(tonight.ada, redrive_id)
+    assert counts(run) == ("HALTED", YEN, FIRST, 0, FIRST, 0)
+    assert f" of {FIRST} tried tasks " in run["state_reason"]
+    assert tonight.evidence.dead(yen, life=1) == FIRST
+    assert tonight.evidence.dead(yen, life=0) == YEN - FIRST
     assert tonight.evidence.histories(yen) == {
         ("FAILED 0 v1",) * 2,
         ("FAILED 0 v1",) * 2 + ("FAILED 1 v1",) * 2,
     }
     began, halted = tonight.evidence.audited(redrive_id)
     assert began == ("ada", "redrive_where", YEN, "it may work now")
-    assert halted == (RUNNER, "halt_redrive", YEN - CANARY, canary["state_reason"])
+    assert halted == (RUNNER, "halt_redrive", YEN - FIRST, run["state_reason"])
     runner.site.wait_for(1, "rdq_redrives", state="HALTED")
     found = tonight.ada.document("doctor", exits=Exit.FOUND)
     assert f"redrive {redrive_id}" in {finding["subject"] for finding in found}
@@ -335,20 +332,15 @@ def deploy_the_fix_and_go_on(tonight: Night, group: Row, redrive_id: str) -> Non
     tonight.deploy("v2")
     why = ["--reason", "fixed in v2"]
     tonight.ada.row("runs", "resume", redrive_id, *why, "--yes")
-    end = tonight.ada.row("runs", "watch", redrive_id, exits=Exit.DIED_AGAIN)
-    assert counts(end) == ("DONE", YEN, YEN, YEN - CANARY, CANARY, 0)
+    end = tonight.ada.row("runs", "watch", redrive_id)
+    assert counts(end) == ("DONE", YEN, YEN, YEN, 0, 0)
     assert tonight.evidence.audited(redrive_id)[2:] == [
         ("ada", "resume_redrive", 1, "fixed in v2"),
         (RUNNER, "finish_redrive", YEN, None),
     ]
-    # The canary is dead, and of another version; it is redriven again.
-    [left] = tonight.ada.rows(
-        "dlq", "groups", "--queue", "payments", "--fingerprint", group["fingerprint"]
-    )
-    assert left["count"] == CANARY
+    # The resume has taken along the first ten, which had died again.
     which = ["--queue", "payments", "--fingerprint", group["fingerprint"]]
-    last = tonight.ada.row("dlq", "redrive", *which, "--canary", 1, "--watch", "--yes", *why)
-    assert counts(last) == ("DONE", CANARY, CANARY, CANARY, 0, 0)
+    assert tonight.ada.rows("dlq", "groups", *which) == []
     failed = ("FAILED 0 v1",) * 2
     assert tonight.evidence.histories(yen) == {
         (*failed, "SUCCEEDED 1 v2"),
@@ -377,9 +369,9 @@ def edit_some_and_purge_the_others(tonight: Night, group: Row) -> None:
 
     others = CUT_OFF - EDITED
     shown = tonight.ada.document("dlq", "purge", *which, "--dry-run", exits=Exit.WOULD_CHANGE)
-    assert (shown["purged"], shown["remaining"]) == (0, others)
+    assert shown["matched"] == others
     gone = tonight.ada.row("dlq", "purge", *which, "--yes", "--reason", "sent again by the shop")
-    assert (gone["purged"], gone["remaining"]) == (others, 0)
+    assert (gone["done"], gone["remaining"]) == (others, 0)
     purged = tonight.evidence.value(
         "select sum(b.affected) from rdq.audit_log s"
         " join rdq.audit_log b on b.filter -> 'purge_id' = s.filter -> 'purge_id'"
@@ -407,8 +399,6 @@ def look_back(tonight: Night) -> None:
         "halt_redrive",
         "resume_redrive",
         "finish_redrive",
-        "redrive_where",
-        "finish_redrive",
         *["redrive"] * EDITED,
         "start_purge",
     ]
@@ -425,5 +415,5 @@ def listed(ada: OnCall, redrive_id: str) -> Row:
 
 
 def counts(row: Row) -> tuple[Any, ...]:
-    """Return state, matched, sent, succeeded, died and skipped."""
-    return tuple(row[k] for k in ("state", "matched", "sent", "succeeded", "died", "skipped"))
+    """Return state, matched, done, succeeded, died and skipped."""
+    return tuple(row[k] for k in ("state", "matched", "done", "succeeded", "died", "skipped"))

@@ -9,7 +9,6 @@ import shlex
 from collections.abc import Callable, Iterator, Set
 from contextlib import ExitStack
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from typing import Any, Literal, NamedTuple
 from uuid import uuid4
 
@@ -39,7 +38,7 @@ EFFECTS = {
 """What each verb makes of a task in each state that it takes."""
 ONLY_BY_ID = {"redrive": {"archived"}, "purge": {"archived", "succeeded"}}
 
-# The documented differences of released entrances, as the states that they spare.
+# The documented differences between entrances, as the states that they spare.
 ONLY_DEAD = {"retrying", "archived", "succeeded"}
 ONLY_RETRYING = {"dead", "archived"}
 NO_RETRY = {"retrying"}
@@ -47,7 +46,6 @@ NO_ARCHIVE = {"archived"}
 NO_SUCCESS = {"succeeded"}
 NOT_RUNNING = {"running"}
 
-LATER = datetime(2999, 1, 1, tzinfo=UTC)
 
 By = Literal["id", "list", "filter", "lane"]
 
@@ -77,16 +75,7 @@ ENTRANCES = [
     *for_all("filter", "sql", f"{RUN}, filter => %(filter)s)"),
     *for_all("list", "sql", f"{RUN}, task_ids => %(ids)s)"),
     *for_all("id", "sql", f"VERB(%(id)s, {WHY})", redrive=NO_RETRY),
-    *for_all("list", "sql", f"VERB_many(%(ids)s, {WHY})", redrive=NO_ARCHIVE, purge=NO_SUCCESS),
-    *for_all("filter", "sql", "dlq_VERB(%(filter)s, %(options)s)", redrive=ONLY_DEAD, cancel=None),
-    Entrance("redrive", "filter", "sql", f"redrive_where(%(queue)s, {WHY})", ONLY_DEAD),
-    Entrance("redrive", "lane", "sql", f"redrive_lane(%(queue)s, 'acme', {WHY})", ONLY_DEAD),
     Entrance("redrive", "id", "sql", f"retry_now(%(id)s, {WHY})", ONLY_RETRYING),
-    Entrance("redrive", "filter", "sql", "retry_now_batch(%(filter)s, %(options)s)", ONLY_RETRYING),
-    Entrance("cancel", "filter", "sql", f"cancel_where(%(queue)s, {WHY})"),
-    Entrance("purge", "filter", "sql", f"purge_where(%(queue)s, {WHY})"),
-    Entrance("purge", "filter", "sql", f"start_purge(%(queue)s, {WHY})"),
-    Entrance("purge", "filter", "sql", "dlq_purge_batch(%(filter)s, %(options)s)"),
     *for_all("id", "shell", "dlq VERB {id}", redrive=NO_RETRY),
     *for_all("filter", "shell", "dlq VERB --queue {queue}", redrive=ONLY_DEAD),
     *for_all("list", "shell", "dlq VERB {tasks}", redrive=ONLY_DEAD, purge=NO_SUCCESS),
@@ -100,15 +89,9 @@ ENTRANCES = [
     *for_all("list", "rest", "/runs"),
     *for_all("id", "rest", "/tasks/{id}/VERB", redrive=NO_RETRY),
     Entrance("redrive", "id", "rest", "/tasks/{id}/retry-now", ONLY_RETRYING),
-    Entrance("redrive", "filter", "rest", "/redrives", ONLY_DEAD),
-    Entrance("redrive", "filter", "rest", "/retries/retry-now", ONLY_RETRYING),
-    Entrance("archive", "filter", "rest", "/dead-letters/archive"),
-    Entrance("restore", "filter", "rest", "/archive/restore"),
-    Entrance("purge", "filter", "rest", "/purges"),
     *for_all("filter", "grpc", "StartRun"),
     *for_all("list", "grpc", "StartRun"),
     Entrance("redrive", "id", "grpc", "Redrive", NO_RETRY),
-    Entrance("redrive", "filter", "grpc", "RedriveWhere", ONLY_DEAD),
     *for_all("filter", "console", "/runs/VERB/new"),
     *for_all("list", "console", "/runs/VERB/new"),
 ]
@@ -204,7 +187,6 @@ class Doors:
             body["task_ids"] = [*scene.ids.values()]
         elif entrance.by == "filter":
             body["queue"] = scene.queue
-            body |= {} if entrance.call == "/runs" else {"until": LATER.isoformat()}
         body |= {"verb": entrance.verb} if entrance.call == "/runs" else {}
         if entrance.call == "/tasks/{id}/purge":
             answer = self.http.delete(f"/v1/tasks/{id_}?reason=why")
@@ -217,7 +199,6 @@ class Doors:
         filter_ = listed if entrance.by == "list" else {"queue": scene.queue}
         fields = {
             "Redrive": {"task_id": id_, "reason": "why"},
-            "RedriveWhere": {"filter": {**filter_, "until": LATER}, "reason": "why"},
             "StartRun": {"verb": entrance.verb, "filter": filter_, "options": {"reason": "why"}},
         }
         error = self.stub.begin(entrance.call, **fields[entrance.call]).exception()
@@ -276,7 +257,6 @@ def test_every_entrance_of_a_verb_does_and_refuses_the_same(
         if verb == "redrive":
             site.value("select rdq.skip(%s)", scene.ids["dead"])
         refusals = doors.enter(entrance, scene)
-        # The released rdq.redrive_lane only counts what it has sent.
-        is_refused = by == "id" or (verb == "redrive" and "redrive_lane" not in entrance.call)
+        is_refused = by == "id" or verb == "redrive"
         assert ["lane" in text for text in refusals.values()] == [True] * is_refused, refusals
         assert (scene.changes(), scene.audited()) == ({}, set())

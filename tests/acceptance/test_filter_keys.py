@@ -47,10 +47,6 @@ LISTING_ROUTES = {
     **dict.fromkeys(("retries", "retries/groups"), OF_RETRYING),
     "dead-letters/trends": OF_TRENDS,
 }
-ACTING_ROUTES = {
-    **dict.fromkeys(("redrives", "purges", "dead-letters/archive", "archive/restore"), EVERY),
-    "retries/retry-now": OF_RETRYING,
-}
 PAGES = {
     **dict.fromkeys(("causes", "archive", "dead-letters", "dead-letters/export.csv"), SCALAR),
     **dict.fromkeys(("dead-letters/export.jsonl", "archive/export.jsonl"), SCALAR | {"task_ids"}),
@@ -189,15 +185,6 @@ def test_a_route_lists_only_what_matches(client: httpx.Client, scene: Scene, pat
     scene.check(path, LISTING_ROUTES[path], selects)
 
 
-@pytest.mark.parametrize("path", ACTING_ROUTES)
-def test_a_route_changes_only_what_matches(client: httpx.Client, scene: Scene, path: str) -> None:
-    def selects(given: Filter) -> bool | None:
-        answer = client.post(f"/v1/{path}", json={"until": LATER} | given)
-        return None if is_refused(answer) else scene.has_changed()
-
-    scene.check(path, ACTING_ROUTES[path], selects)
-
-
 @pytest.mark.parametrize("verb", VERBS)
 def test_a_run_over_the_api_takes_only_what_matches(
     client: httpx.Client, scene: Scene, verb: str
@@ -249,14 +236,3 @@ def test_the_charts_of_causes_take_each_key(ada: httpx.Client, scene: Scene) -> 
     for key in SCALAR:
         page = ada.get("/causes", params={"queue": scene.queue, key: scene.hits[key]})
         assert shows_a_task(words(page)), key
-
-
-@pytest.mark.parametrize("path", ["purges", "redrives"])
-def test_an_older_form_refuses_other_states(ada: httpx.Client, scene: Scene, path: str) -> None:
-    page = ada.post(
-        f"/{path}/new",
-        params={"queue": scene.queue, "states": "archived"},
-        data={"seen_at": LATER, "expected": 1, "reason": "test"},
-    )
-    assert not scene.has_changed()
-    assert "takes only dead letters" in words(page)

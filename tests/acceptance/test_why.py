@@ -4,7 +4,6 @@ import json
 import re
 import subprocess
 from collections.abc import Callable
-from functools import cache
 from uuid import UUID, uuid4
 
 import click
@@ -105,25 +104,17 @@ class Viewer:
         return result.output
 
 
-NewViewer = Callable[..., Viewer]
-
-
 @pytest.fixture(scope="module")
-def viewer(console: Api, keep_sessions: KeepSessions) -> NewViewer:
-    """Tests share the roles, because a grant makes every session plan rdq's functions anew."""
-    site = console.site
+def role(console: Api, keep_sessions: KeepSessions) -> str:
+    """Tests share it, because a grant makes every session plan rdq's functions anew."""
+    name = console.site.role("viewer")
+    keep_sessions(make_conninfo(console.site.dsn, user=name, password=PASSWORD))
+    return name
 
-    @cache
-    def role_without(*lacking: str) -> str:
-        role = site.role("viewer")
-        for function in lacking:
-            site.db.execute(f"revoke execute on function rdq.{function} from {role}")
-            may = "select has_function_privilege(%s, %s, 'execute')"
-            assert not site.value(may, role, f"rdq.{function}(uuid)")
-        keep_sessions(make_conninfo(site.dsn, user=role, password=PASSWORD))
-        return role
 
-    return lambda *lacking: Viewer(console, role_without(*lacking))
+@pytest.fixture
+def me(console: Api, role: str) -> Viewer:
+    return Viewer(console, role)
 
 
 def timeless(text: str) -> str:
@@ -132,12 +123,9 @@ def timeless(text: str) -> str:
     return "".join(re.sub(span, "…", " ".join(text.split())).split())
 
 
-@pytest.mark.parametrize("lacking", [(), ("why",)], ids=["viewer", "older grants"])
 @pytest.mark.parametrize("code", SITUATIONS)
-def test_every_way_in_says_the_same(
-    console: Api, viewer: NewViewer, code: str, lacking: tuple[str, ...]
-) -> None:
-    me, task = viewer(*lacking), SITUATIONS[code](console.site)
+def test_every_way_in_says_the_same(console: Api, me: Viewer, code: str) -> None:
+    task = SITUATIONS[code](console.site)
     query = f"select json_agg(w) from rdq.why('{task}') w"
     rows = json.loads(subprocess.check_output([_binary("psql"), "-XAtc", query, console.site.dsn]))
     assert code in [row["code"] for row in rows]
@@ -145,7 +133,7 @@ def test_every_way_in_says_the_same(
     for items in (
         me.rest.get(f"/v1/tasks/{task}/why").json()["items"],
         json.loads(me.shell(f"task show {task} --json"))["why"],
-        *(cause["why"] for cause in json.loads(me.shell(f"task why {task} --json"))),
+        json.loads(me.shell(f"task why {task} --json")),
     ):
         for item, row in zip(items, rows, strict=True):
             assert timeless(item["summary"]) == timeless(row["summary"])
@@ -190,21 +178,8 @@ def test_the_command_line_accepts_every_advised_command(site: Site) -> None:
         command.make_context(command.name, arguments)
 
 
-def test_the_json_of_task_why_has_the_rows_of_why_waiting(console: Api, viewer: NewViewer) -> None:
-    me = viewer()
-    for situation, causes in ((unserved, ["ready"]), (with_a_dead_runner, [])):
-        rows = json.loads(me.shell(f"task why {situation(console.site)} --json"))
-        assert [row["cause"] for row in rows] == causes
-
-
-def test_a_role_that_may_not_ask_why_can_still_show_a_task(console: Api, viewer: NewViewer) -> None:
-    me, task = viewer("why", "why_waiting"), unserved(console.site)
-    for line in ("task show", "task show --json", "dlq show"):
-        assert "sumarize" in me.shell(f"{line} {task}")
-
-
-def test_lists_say_that_a_lease_has_expired(console: Api, viewer: NewViewer) -> None:
-    me, task = viewer(), with_a_dead_runner(console.site)
+def test_lists_say_that_a_lease_has_expired(console: Api, me: Viewer) -> None:
+    task = with_a_dead_runner(console.site)
     queue = console.site.value("select queue from rdq.tasks where task_id = %s", task)
     assert "lease expired" in me.shell(f"task search {task}")
     assert "lease expired on pod-1" in words(me.browser.get(f"/queues/{queue}?status=IN_FLIGHT"))

@@ -87,7 +87,7 @@ def _halt(stage: Stage, shop: Shop) -> str:
     """Return the id of the redrive that has halted."""
     screen.heading("3. Ten go back first, fail again, and halt the redrive")
     screen.say(f"Somebody believes that the bug is fixed, and redrives all {DEAD}. It is not.")
-    stage.command("dlq redrive --all --slow-start --watch --yes", 6)
+    stage.command("dlq redrive --all --watch --yes", 6)
     redrive = stage.ask("select state || ' ' || done from rdq.runs")
     check("the redrive", redrive, f"HALTED {FIRST}")
     check("the tasks", stage.ask("select count(*) from rdq.tasks"), DEAD)

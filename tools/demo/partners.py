@@ -125,7 +125,7 @@ def _halt(stage: Stage, bug: str, chat: Receiver) -> str:
 
     stage.wait_until("they have died", have_died)
     begin = time.monotonic()
-    stage.command(f"dlq redrive --fingerprint {bug} --slow-start --watch --yes", 6)
+    stage.command(f"dlq redrive --fingerprint {bug} --watch --yes", 6)
     screen.note(f"that took {time.monotonic() - begin:.0f} s")
     check("the redrive", stage.ask("select state || ' ' || done from rdq.runs"), "HALTED 10")
     last = {"redrive_halted", "more_causes"}
@@ -147,9 +147,9 @@ def _repair(stage: Stage, causes: dict[str, str], redrive: str, umbrella: Receiv
     umbrella.start()
     # A slow machine may have reached the end of their first backoff by now.
     if stage.ask("""select count(*) from rdq.retry_groups('{"lane": "umbrella"}')"""):
-        stage.command(f"retry-now --fingerprint {causes['umbrella']} --slow-start --yes")
+        stage.command(f"retry-now --fingerprint {causes['umbrella']} --yes")
     stage.command(f"runs resume {redrive} --yes")
-    stage.command(f"dlq redrive --fingerprint {causes['initech']} --slow-start --watch --yes")
+    stage.command(f"dlq redrive --fingerprint {causes['initech']} --watch --yes")
     left = "select array_agg(distinct lane) from rdq.tasks where status <> 'SUCCEEDED'"
     stage.wait_until("only the orders of globex are left", lambda: stage.ask(left) == ["globex"])
 

@@ -5,7 +5,6 @@ from typing import get_args
 
 import pytest
 
-from rdq_admin.cli.flags import COUNTED_FILTERS
 from rdq_admin.operations.runs import VERBS
 from rdq_runner.database.enumerations import AUDIT_ACTIONS, DEAD_REASONS, REDRIVE_STATES
 from rdq_runner.schema import schema_files
@@ -34,20 +33,6 @@ def test_the_values_of_a_column_are_those_of_its_check(
         [table, column],
     ).fetchall()
     assert sorted(re.findall(r"'(\w+)'", check)) == sorted(values)
-
-
-@pytest.mark.parametrize(
-    "function",
-    ["dead_letters", "dead_letter_groups", "dead_letter_timeline", "redrive_where", "purge_where"],
-)
-def test_the_filter_options_are_the_first_parameters_of_each_function(
-    db: Connection, function: str
-) -> None:
-    [(names,)] = db.execute(
-        "select proargnames from pg_proc where pronamespace = 'rdq'::regnamespace and proname = %s",
-        [function],
-    ).fetchall()
-    assert names[: len(COUNTED_FILTERS)] == [*COUNTED_FILTERS]
 
 
 def test_every_action_that_the_audit_records_can_be_chosen() -> None:

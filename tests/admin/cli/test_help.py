@@ -11,7 +11,6 @@ from rdq_admin.cli.program import main
 from rdq_admin.operations.filter_keys import FILTERS
 from tests.support.command_tree import ASKING, EVERYTHING, OURS, examples, parse
 from tests.support.night_page import COMMANDS, shell_lines
-from tools import command_reference
 
 GROUPS = {path[:length] for path in EVERYTHING for length in range(len(path))}
 PAGES = sorted([*GROUPS, *EVERYTHING])
@@ -69,30 +68,18 @@ def test_the_script_that_tries_the_commands_has_every_command_in_valid_examples(
     lines = examples("\n".join(shell_lines(COMMANDS)))
     for words in lines:
         parse(words)
-    # These groups have the same commands.
-    same = {"redrive": "runs", "purge": "runs"}
-    shown = {
-        (same.get(first, first), *rest[:length]) for first, *rest in lines for length in (0, 1)
-    }
-    left_out = {(same.get(first, first), *rest) for first, *rest in OURS} - shown
+    shown = {tuple(words[:length]) for words in lines for length in (1, 2)}
+    left_out = {*OURS} - shown
     rare = {("queue", "drop"), ("queue", "drop-policy"), ("reset",)}
     assert left_out <= {("task", "show"), ("runs", "show"), *rare}
 
 
-def test_the_first_page_fits_a_screen_and_has_all_but_the_superseded_commands() -> None:
+def test_the_first_page_fits_a_screen_and_has_all_commands() -> None:
     shown = CliRunner().invoke(main, ["--help"], terminal_width=78).output
     assert len(shown.splitlines()) <= 24
     rows = shown.partition("Commands:\n")[2].splitlines()
     listed = [name for row in rows for name in row.rpartition("  ")[2].split(", ")]
-    assert sorted([*listed, "redrive", "purge"]) == sorted(main.commands)
-
-
-def test_only_the_reference_has_the_options_that_slow_start_has_superseded() -> None:
-    shown = CliRunner().invoke(main, ["dlq", "redrive", "--help"]).output
-    superseded = command_reference.reference().partition(command_reference.SUPERSEDED)[2]
-    for flag in ("--canary", "--fail-fast", "--halt-at", "--halt-min"):
-        assert flag not in shown
-        assert f"| `{flag}" in superseded
+    assert sorted(listed) == sorted(main.commands)
 
 
 @pytest.mark.parametrize("path", STARTING_RUNS, ids=" ".join)
@@ -102,7 +89,7 @@ def test_a_command_that_starts_a_run_lists_each_option_once_under_a_heading(
     shown = CliRunner().invoke(main, [*path, "--help"]).output
     options = [each for each in OURS[path].params if isinstance(each, click.Option)]
     listed = re.findall(r"(?m)^  (--[\w-]+)", shown.partition("\nWhich tasks:\n")[2])
-    assert sorted(listed) == sorted(["--help", *(o.opts[0] for o in options if not o.hidden)])
+    assert sorted(listed) == sorted(["--help", *(o.opts[0] for o in options)])
 
 
 def test_every_exit_status_has_a_meaning() -> None:

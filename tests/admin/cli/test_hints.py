@@ -25,7 +25,7 @@ def test_a_runner_for_a_missing_queue_says_how_to_create_it(rdq):
         ("queue drop payments", 1, "queue alter payments keep_succeeded=0"),
         ("dlq purge {live}", 1, "task cancel"),
         ("dlq show {unknown}", 4, "audit"),
-        ("purge cancel {unknown}", 4, "purge list"),
+        ("runs cancel {unknown}", 4, "runs list"),
         ("token revoke 0123456789abcdef", 4, "token list"),
         ("dlq trends --bucket 5m", 1, "dlq timeline"),
     ],

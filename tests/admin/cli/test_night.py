@@ -15,14 +15,14 @@ from tests.support.terminal import Terminal
 
 @pytest.fixture
 def halted(dead: Dead, db: Connection) -> UUID:
-    """A redrive of ten dead letters, whose canary of two died of the error E."""
-    dead.letters(10)
-    [(redrive_id,)] = db.execute(
-        "select redrive_id from rdq.redrive_where('payments', canary => 2)"
+    """A redrive of twelve dead letters, whose first ten died of the error E."""
+    dead.letters(12)
+    [(run_id,)] = db.execute(
+        """select run_id from rdq.start_run('redrive', '{"queue": "payments"}')"""
     )
     dead.work(succeed=False)
     dead.tick()
-    return UUID(str(redrive_id))
+    return UUID(str(run_id))
 
 
 def test_groups_keep_a_long_handler_and_its_cause_at_80_columns(
@@ -57,13 +57,13 @@ def test_one_error_of_two_handlers_is_one_row_by_error_type(
 
 def test_a_halt_shows_its_errors_first_and_keeps_its_bar(database: str, halted: UUID) -> None:
     for command in ("show", "watch"):
-        with Terminal(database, "redrive", command, halted, columns=80) as terminal:
+        with Terminal(database, "runs", command, halted, columns=80) as terminal:
             terminal.ended()
         shown = " ".join(" ".join(lines(terminal.output)).split())
         assert shown.index("the error: E: m") < shown.index("the redrive is HALTED")
         assert "TimeoutError" not in shown
         assert len(lines(terminal.output)) < 24
-    assert "waiting for the canary" not in shown
+    assert "it waits for" not in shown
     assert "━" * 30 in shown
 
 
@@ -71,13 +71,13 @@ def test_ids_and_fingerprints_may_be_shortened_to_look_but_not_to_change(
     rdq: Rdq, dead: Dead, halted: UUID
 ) -> None:
     killed = json.loads(rdq("dlq", "list", "--redrive", str(halted)[:8], "--json").stdout)
-    assert [row["error_type"] for row in killed] == ["E", "E"]
+    assert [row["error_type"] for row in killed] == ["E"] * 10
     task, fingerprint = killed[0]["task_id"][:23], killed[0]["fingerprint"][:4]
     assert json.loads(rdq("dlq", "list", "--fingerprint", fingerprint, "--json").stdout) == killed
     assert killed[0]["task_id"] in rdq("dlq", "show", task).stdout
     rdq("dlq", "purge", task, exits=2)
     rdq("dlq", "purge", "--fingerprint", fingerprint, "--yes", exits=1)
-    assert dead.count() == 10
+    assert dead.count() == 12
 
 
 def test_a_prefix_of_several_tasks_or_of_none_is_refused(

@@ -55,7 +55,7 @@ CALLS: dict[str, tuple[list[str], int]] = {
     "dlq versions": (["payments", "--since", "2h"], 0),
     "dlq note": (["payments", "{cause}", "--resolved-in", "v2"], 0),
     "dlq in-common": (["--queue", "payments", "--where", "a=o'hara"], 0),
-    "redrive revert": (["{patched}", "--yes"], 0),
+    "runs revert": (["{patched}", "--yes"], 0),
     "dlq notes": ([], 0),
     "dlq show": (["{dead}"], 0),
     "dlq history": (["{dead}"], 0),
@@ -68,16 +68,14 @@ CALLS: dict[str, tuple[list[str], int]] = {
     "dlq export": (["--queue", "payments", "--output", "{folder}/new.jsonl"], 0),
     "dlq import": (["{envelope}", "--reason", "why"], 0),
     "dlq restore": (["{archived}"], 0),
-    "redrive list": (["--state", "PAUSED", "--state", "HALTED"], 0),
-    "redrive show": (["{redrive}"], 0),
-    "redrive tasks": (["{redrive}", "--state", "dead"], 0),
-    "redrive watch": (["{redrive}"], 6),
-    "redrive pause": (["{running}"], 0),
-    "redrive resume": (["{redrive}", "--yes"], 0),
-    "redrive cancel": (["{redrive}", "--reason", "why"], 0),
-    "redrive alter": (["{running}", "--unpaced"], 0),
-    "purge list": ([], 0),
-    "purge cancel": (["{purge}"], 0),
+    "runs list": (["--state", "PAUSED", "--state", "HALTED"], 0),
+    "runs show": (["{redrive}"], 0),
+    "runs tasks": (["{redrive}", "--state", "dead"], 0),
+    "runs watch": (["{redrive}"], 6),
+    "runs pause": (["{running}"], 0),
+    "runs resume": (["{redrive}", "--yes"], 0),
+    "runs cancel": (["{redrive}", "--reason", "why"], 0),
+    "runs alter": (["{running}", "--unpaced"], 0),
     "task list": (["payments", "PENDING"], 0),
     "task search": (["o'hara"], 0),
     "task show": (["{live}"], 0),
@@ -101,7 +99,7 @@ CALLS: dict[str, tuple[list[str], int]] = {
     "top": (["--once"], 0),
 }
 MANY = {
-    "dlq redrive": ["--queue", "payments", "--yes", "--halt-at", "never", "--spread", "10m"],
+    "dlq redrive": ["--queue", "payments", "--yes", "--no-slow-start", "--spread", "10m"],
     "dlq purge": ["--all", "--yes", "--batch", "2"],
 }
 
@@ -189,8 +187,7 @@ def sql_of(stderr: str) -> str:
 
 
 def test_every_command_is_tested_here() -> None:
-    # Those of runs are those of redrive.
-    assert set(CALLS) == {" ".join(path).replace("runs ", "redrive ") for path in ASKING}
+    assert set(CALLS) == {" ".join(path) for path in ASKING}
 
 
 @pytest.mark.parametrize(
@@ -199,6 +196,8 @@ def test_every_command_is_tested_here() -> None:
         *((command, *call) for command, call in CALLS.items()),
         *((command, arguments, 0) for command, arguments in MANY.items()),
         ("runs list", ["--state", "PAUSED", "--after", "{running}"], 0),
+        ("runs list", ["--verb", "purge"], 0),
+        ("runs cancel", ["{purge}"], 0),
         ("dlq purge", ["--task", "{dead}", "--task", "{edited}", "--yes"], 0),
     ],
 )

@@ -20,7 +20,6 @@ from tests.support.dead_letters import Dead
         ("task redrive", "dlq redrive"),
         ("runs purge", "dlq purge"),
         ("purge --all", "dlq purge"),
-        ("purge pause", "runs pause"),
         ("archive", "dlq archive"),
         ("runs restore", "dlq restore"),
         ("cancel", "task cancel"),

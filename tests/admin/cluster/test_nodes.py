@@ -354,32 +354,16 @@ def test_busy_failures_and_progress_count_the_same_after_a_move(pair, failures, 
     assert [fail(pair.b) for _ in range(left)] == ["PENDING"] * (left - 1) + ["DEAD"]
 
 
-def test_the_last_release_takes_no_task_that_it_would_misjudge(pair, bare, release_of):
+def test_a_drain_refuses_nodes_of_different_revisions(pair, bare, release_of):
     release_of("75b5c95c").run(bare, "migrate")
     _, older = listed("", [str(pair.a.dsn), bare])
     for node in (pair.a, older):
         ask(node.dsn, "select rdq.create_queue('q')")
-
-    def assert_refused(task):
-        with pytest.raises(DrainError, match="would ignore policies"):
-            drain(pair.a, [older], None)
-        with psycopg.connect(pair.a.dsn) as db:  # as the command of that release would move it
-            [(moved,)] = db.execute("select rdq._take_out(%s)::text", [[task]])
-            db.rollback()
-        with pytest.raises(psycopg.Error, match="envelope_version"):
-            ask(bare, "select rdq._receive(%s)", moved)
-        ask(pair.a.dsn, "select rdq.cancel(%s), rdq.purge(%s)", task, task)
-
-    for failure in (BUSY, {"checkpoint": 1}):
-        task = submit(pair.a)
-        fail(pair.a, **failure)
-        assert_refused(task)
-    declare(pair.a, ok={"ambiguous_attempts": 1})
-    assert_refused(submit(pair.a))
-    ask(pair.a.dsn, "select rdq.drop_policy('q', 'ok')")
-    submit(pair.a)
-    assert drain(pair.a, [older], None) == {older.name: 1}
-    assert drain(older, [pair.a], None) == {pair.a.name: 1}
+        submit(node)
+    for source, target in ((pair.a, older), (older, pair.a)):
+        with pytest.raises(DrainError, match=r"has revision \d+, and the drain needs \d+"):
+            drain(source, [target], None)
+        assert ask(source.dsn, "select paused, due from rdq.queue_stats") == [(False, 1)]
 
 
 def test_a_drain_refuses_a_node_to_which_a_producer_could_not_submit(pair):

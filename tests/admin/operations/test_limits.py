@@ -1,4 +1,4 @@
-"""The defaults and limits that the front ends show are those that SQL applies."""
+"""The limits that the front ends show are those that SQL applies."""
 
 import json
 
@@ -10,34 +10,20 @@ from rdq_admin.operations import limits
 from tests.conftest import Connection
 from tests.support.dead_letters import Dead
 
-REDRIVE = "select redrive_id from rdq.dlq_redrive(jsonb_build_object('until', now()))"
 
-
-def test_a_redrive_halts_by_default_as_its_help_says(db: Connection) -> None:
-    Dead(db).letters()
-    [(redrive_id,)] = db.execute(REDRIVE)
-    [found] = db.execute("select halt_at, halt_min from rdq.redrive_status(%s)", [redrive_id])
-    assert found == (limits.HALT_AT, limits.HALT_MIN)
-
-
+@pytest.mark.parametrize("state", ["dead", "retrying"])
 @pytest.mark.parametrize(
-    ("call", "option", "last", "beyond"),
-    [
-        ("dlq_redrive", "canary", limits.MOST_ON_TRIAL, 1),
-        ("dlq_redrive", "per_second", limits.MOST_PER_SECOND, 1),
-        ("dlq_redrive", "per_second", limits.LEAST_PER_SECOND, -1e-6),
-        ("retry_now_batch", "per_second", limits.MOST_PER_SECOND, 1),
-        ("retry_now_batch", "per_second", limits.LEAST_PER_SECOND, -1e-6),
-    ],
+    ("last", "beyond"), [(limits.MOST_PER_SECOND, 1), (limits.LEAST_PER_SECOND, -1e-6)]
 )
-def test_a_limit_is_the_last_value_that_is_accepted(
-    db: Connection, call: str, option: str, last: float, beyond: float
+def test_a_limit_of_the_pace_is_the_last_value_that_is_accepted(
+    db: Connection, state: str, last: float, beyond: float
 ) -> None:
     Dead(db).letters()
-    query = f"select rdq.{call}(jsonb_build_object('until', now()), %s)"
-    with pytest.raises(psycopg.Error, match=option):
-        db.execute(query, [Jsonb({option: last + beyond})])
-    db.execute(query, [Jsonb({option: last})])
+    query = "select rdq.start_run('redrive', %s, %s)"
+    filter_ = Jsonb({"queue": "payments", "states": [state]})
+    with pytest.raises(psycopg.Error, match="per_second"):
+        db.execute(query, [filter_, Jsonb({"per_second": last + beyond})])
+    db.execute(query, [filter_, Jsonb({"per_second": last})])
 
 
 def test_a_patch_may_be_nested_as_deeply_as_the_command_allows(db: Connection) -> None:

@@ -1,11 +1,10 @@
 """Statements name their functions in strings, which no type checker reads."""
 
 import ast
-from datetime import UTC, datetime
 from pathlib import Path
 
 from rdq_admin.operations.show_sql import pasteable
-from rdq_admin.operations.statements import NULL, as_seen, bulk, call, filtered
+from rdq_admin.operations.statements import NULL, call, filtered, json_object
 from tests.conftest import Connection
 
 ROOT = Path(__file__).parents[3]
@@ -28,9 +27,9 @@ def calls_by_name() -> list[tuple[str, set[str]]]:
                     ast.Name(builder) | ast.Attribute(attr=builder),
                     [ast.Constant(str(function)), *_],
                     keywords,
-                ) if builder in ("call", "query", "filtered", "as_seen", "bulk"):
+                ) if builder in ("call", "query", "filtered"):
                     names = {each.arg for each in keywords if each.arg}
-                    found.append((function, {"filter", "options"} if builder == "bulk" else names))
+                    found.append((function, names))
     return found
 
 
@@ -51,14 +50,7 @@ def test_values_go_to_the_filter_or_beside_it() -> None:
     assert pasteable(filtered("dlq_list", given, max_rows=6)) == (
         """select * from rdq.dlq_list(filter => '{"queue": "mails"}', max_rows => 6);"""
     )
-    objects = bulk("dlq_redrive", {"queue": "mails", "canary": 2}, halt_at=NULL).arguments
-    assert {name: value.obj for name, value in objects.items()} == {
-        "filter": {"queue": "mails"},
-        "options": {"canary": 2, "halt_at": None},
+    assert json_object({"queue": "mails", "lane": None, "until": NULL}).obj == {
+        "queue": "mails",
+        "until": None,
     }
-
-
-def test_a_precondition_changes_the_function_but_not_the_name() -> None:
-    statement = as_seen("resume_queue", datetime.now(UTC), queue="mails", reason=None)
-    assert "rdq.resume_queue_as_seen(queue => 'mails', reason => null," in pasteable(statement)
-    assert statement.name == "resume_queue"

@@ -167,8 +167,8 @@ def _of_schema(rdq: Functions, role: str, deep: bool) -> Iterator[Finding]:
     except SchemaError as error:
         advice = "rdq-runner doctor --all-nodes" if rdq.is_front() else "rdq-runner migrate"
         yield Finding("error", "schema", str(error), advice)
-    except psycopg.errors.UndefinedTable as error:
-        lost = f"it has lost a table or a view: {error.diag.message_primary}"
+    except (psycopg.errors.UndefinedTable, psycopg.errors.UndefinedFunction) as error:
+        lost = f"it has lost a table, a view or a function: {error.diag.message_primary}"
         yield Finding("error", "schema", lost, "rdq-runner migrate --reload")
     except psycopg.errors.InsufficientPrivilege as error:
         yield Finding(

@@ -15,7 +15,8 @@ def test_a_cause_is_archived_listed_and_restored(rdq: Rdq, dead: Dead) -> None:
     assert dead.count() == 5
 
     done = rdq("dlq", "archive", "--error-type", "Gone", "--yes", "--json")
-    assert json.loads(done.stdout) == {"archived": 3, "remaining": 0}
+    run = json.loads(done.stdout)
+    assert (run["done"], run["remaining"]) == (3, 0)
     assert dead.count() == 2
     [group] = json.loads(rdq("dlq", "archived", "--json").stdout)
     assert (group["count"], group["messages"][0]["message"]) == (3, "410 Gone")

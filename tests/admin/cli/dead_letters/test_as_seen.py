@@ -48,7 +48,8 @@ def test_the_redrive_of_a_lane_counts_no_cancelled_task(rdq: Rdq, db: Connection
         """select rdq.submit('q', 'h', 'x', lane => 'a', error => '{"class": "PERMANENT"}')"""
     )
     done = rdq("lane", "redrive", "q", "a", "--yes", "--json")
-    assert json.loads(done.stdout) == {"redriven": 1, "remaining": 1}
+    run = json.loads(done.stdout)
+    assert (run["matched"], run["done"]) == (1, 1)
     assert "could not be redriven" not in done.stderr
 
 

@@ -41,7 +41,7 @@ def test_a_long_list_asks_for_the_advice_of_its_first_causes_only(
     monkeypatch.setattr(recovery, "MOST_ADVISED", 2)
     for count, error_type in enumerate(("Rare", "Usual", "Frequent"), 1):
         dead.letters(count, error_type=error_type)
-    listed = recovery.advised_causes({}, may_advise=True)
+    listed = recovery.advised_causes({})
     rows = db.execute(f"select dead, advice is not null from ({listed.text}) c", listed.arguments)
     assert rows.fetchall() == [(3, True), (2, True), (1, False)]
     plan = db.execute(f"explain analyze {listed.text}", listed.arguments)

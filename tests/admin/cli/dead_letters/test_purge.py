@@ -26,7 +26,8 @@ def test_a_purge_commits_each_batch_and_shows_its_progress(
     dead.letters(3, queue="mails")
     options = ["--queue", "payments", "--batch", "10", "--yes", "--reason", "old"]
     done = rdq("dlq", "purge", *options, "--json")
-    assert json.loads(done.stdout) == {"purged": 25, "remaining": 0}
+    run = json.loads(done.stdout)
+    assert (run["done"], run["remaining"]) == (25, 0)
     assert batches(db) == [10, 10, 5]
     progress = ["10 of 25: 15 remain", "20 of 25: 5 remain", "25 of 25: 0 remain"]
     assert done.stderr.splitlines()[-3:] == progress

@@ -125,7 +125,7 @@ def test_it_says_until_when_rdq_keeps_trying_unless_the_lane_is_cancelled(
     [(task_id,)] = db.execute("select task_id from rdq.dead limit 1")
     assert said() == [True] * 3
     result = rdq("lane", "cancel", "payments", "globex", "--yes", "--json")
-    assert json.loads(result.stdout)["cancelled"] == 3
+    assert json.loads(result.stdout)["done"] == 3
     assert said() == [False] * 3
     assert "Recovery is on, but does not take" in rdq("task", "why", task_id).stdout
 
@@ -157,7 +157,7 @@ def test_only_a_run_that_a_person_has_cancelled_reads_so(
     else:
         dead.work(succeed=False, failure=BAD_GATEWAY)
         dead.tick()
-    for words in (("runs", "list"), ("redrive", "list"), ("runs", "show", run_id)):
+    for words in (("runs", "list"), ("runs", "show", run_id)):
         assert ("CANCELLED" in rdq(*words).output) is by_person
     shown = rdq("runs", "show", run_id).output
     assert ("recovery rests" in shown, "died again" in shown) == (not by_person, False)

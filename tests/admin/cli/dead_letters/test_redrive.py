@@ -116,11 +116,9 @@ def test_a_dry_run_shows_it_and_changes_nothing(
     assert "TimeoutError" in for_people.stdout
     shown = json.loads(rdq("dlq", command, *options, "--json", exits=3).stdout)
     assert [group["count"] for group in shown["groups"]] == [3, 2]
+    assert (shown["matched"], len(shown["warnings"])) == (5, int(command == "redrive"))
     if command == "redrive":
         assert "warning: 5 failed as PERMANENT" in for_people.stdout
-        assert (shown["state"], shown["matched"], len(shown["warnings"])) == ("DRY_RUN", 5, 1)
-    else:
-        assert (shown["purged"], shown["remaining"]) == (0, 5)
     assert dead.count() == 5
     assert db.execute("select * from rdq.audit_log").fetchall() == before
 
@@ -132,6 +130,8 @@ def test_a_filter_without_a_match_has_its_own_exit_status(
     dead.letters(1)
     for more in (["--yes"], ["--dry-run"], []):
         rdq("dlq", command, "--queue", "mails", *more, exits=4)
+    shown = rdq("dlq", command, "--queue", "mails", "--yes", "--json", exits=4)
+    assert json.loads(shown.stdout)["matched"] == 0
     assert dead.count() == 1
     assert db.execute("select * from rdq.runs").fetchall() == []
 
@@ -152,7 +152,7 @@ def test_redriving_or_purging_everything_needs_all(rdq: Rdq, dead: Dead, command
     [
         ["--queue", "payments"],
         ["--all"],
-        ["--canary", "3"],
+        ["--no-slow-start"],
         ["--per-second", "1"],
         ["--watch"],
         ["--dry-run"],
@@ -241,20 +241,14 @@ def test_a_missing_file_is_named(rdq: Rdq, dead: Dead, tmp_path: Path) -> None:
 
 def test_the_options_set_the_pace_of_a_bulk_redrive(rdq: Rdq, dead: Dead, db: Connection) -> None:
     dead.letters(30)
-    options = ["--canary", "5", "--per-second", "10", "--halt-at", "12.5%", "--halt-min", "7"]
-    done = rdq("dlq", "redrive", "--queue", "payments", *options, "--yes", "--json")
+    done = rdq("dlq", "redrive", "--queue", "payments", "--per-second", "10", "--yes", "--json")
     begun = json.loads(done.stdout)
-    assert (begun["state"], begun["matched"], begun["sent"]) == ("RUNNING", 30, 5)
-    assert (begun["per_second"], begun["canary"]) == (10, 5)
-    assert (begun["halt_at"], begun["halt_min"]) == (0.125, 7)
-    assert f"rdq-runner runs watch {begun['redrive_id']}" in done.stderr
-    rdq("dlq", "redrive", "--queue", "payments", "--halt-at", "never", "--spread", "10m", "--yes")
-    [(halt_at, spread)] = db.execute(
-        "select halt_at, matched / per_second from rdq.run order by began_at desc limit 1"
-    )
-    assert (halt_at, round(spread)) == (None, 600)
-    for share in ("half", "1%%", "nan"):
-        rdq("dlq", "redrive", "--queue", "payments", "--halt-at", share, "--yes", exits=2)
+    assert (begun["state"], begun["matched"]) == ("RUNNING", 30)
+    assert begun["options"] == {"per_second": 10, "slow_start": True}
+    assert f"rdq-runner runs watch {begun['run_id']}" in done.stderr
+    done = rdq("dlq", "redrive", "--queue", "payments", "--spread", "10m", "--yes", "--json")
+    spread = json.loads(done.stdout)
+    assert round(spread["matched"] / spread["options"]["per_second"]) == 600
 
 
 def test_a_refusal_of_the_database_is_shown_with_its_hint(rdq: Rdq, dead: Dead) -> None:
@@ -264,7 +258,7 @@ def test_a_refusal_of_the_database_is_shown_with_its_hint(rdq: Rdq, dead: Dead) 
     assert twice.stderr.startswith(f"Error: task {task_id} is PENDING, not DEAD; nothing was ch")
     assert "\nHint: Only a dead letter can be redriven" in twice.stderr
     rdq("dlq", "redrive", uuid4(), exits=4)
-    rdq("dlq", "redrive", "--queue", "payments", "--canary", "-1", "--dry-run", exits=1)
+    rdq("dlq", "redrive", "--queue", "payments", "--per-second", "-1", "--dry-run", exits=1)
     rdq("dlq", "redrive", "not-an-id", exits=2)
 
 

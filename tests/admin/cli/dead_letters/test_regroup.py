@@ -22,5 +22,5 @@ def test_a_regroup_takes_every_batch_and_waits_for_no_lock(
         first = json.loads(rdq(*command).stdout)
     assert first == {"queue": "q", "examined": 1002, "regrouped": 1001, "skipped": 1}
     assert json.loads(rdq(*command).stdout)["regrouped"] == 1
-    trends = "select name = rdq.fingerprint('h', 'E', null), count from rdq.dead_letter_trends('q')"
+    trends = "select name = rdq.fingerprint('h', 'E', null), count from rdq.dead_letter_trends()"
     assert [*db.execute(trends)] == [(True, 1002)]

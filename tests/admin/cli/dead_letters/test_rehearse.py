@@ -133,7 +133,3 @@ def test_a_checkpoint_is_read_but_not_stored_and_a_hidden_one_is_refused(
     db.execute("select rdq.grant_access('pg_monitor', 'operator')")
     role = ("--dsn", make_conninfo(database, options="-c role=pg_monitor"))
     assert "hides this task's checkpoint" in rdq(*command, *role, exits=1).stderr
-
-    db.execute("revoke execute on function rdq.checkpoint from pg_monitor")
-    assert "cannot call rdq.checkpoint" in rdq(*command, *role, exits=7).stderr
-    rdq("dlq", "run", bury("share", '{"total": 5}'), *HANDLERS, *role)

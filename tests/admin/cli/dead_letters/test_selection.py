@@ -35,7 +35,7 @@ def test_a_group_shows_its_messages_and_lanes(rdq: Rdq, command: str) -> None:
 
 def test_a_purge_and_a_redrive_take_only_their_lane_or_message(rdq: Rdq) -> None:
     rdq("dlq", "purge", "--message", "410 Gone", "--batch", 50, "--yes")
-    rdq("dlq", "redrive", "--lane", "globex", "--yes")
+    rdq("dlq", "redrive", "--lane", "globex", "--no-slow-start", "--yes")
     totals = json.loads(rdq("dlq", "groups", "--by", "lane", "--json").stdout)
     assert [(row["name"], row["count"]) for row in totals] == [("hooli", 3)]
 

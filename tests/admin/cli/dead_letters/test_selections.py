@@ -27,7 +27,7 @@ def test_a_patch_for_a_common_field_starts_slowly_and_is_reverted(rdq, db, dead,
     run = json.loads(rdq("dlq", "redrive", *where, "--patch", patch, "--yes", "--json").stdout)
     patched = "select count(*) from rdq.payloads where payload @> %s"
     assert (run["matched"], db.execute(patched, [patch]).fetchone()) == (45, (10,))
-    rdq("runs", "revert", run["redrive_id"], "--yes")
+    rdq("runs", "revert", run["run_id"], "--yes")
     assert (dead.count(), db.execute(patched, [patch]).fetchone()) == (50, (0,))
 
 

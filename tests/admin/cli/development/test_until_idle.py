@@ -33,9 +33,9 @@ def test_it_waits_for_its_handlers_and_what_they_submit(database: str, queue: Qu
     assert queue.db.execute("select status from rdq.tasks").fetchall() == [("SUCCEEDED",)] * 3
 
 
-def test_it_goes_on_after_the_canary_of_a_redrive(database: str, queue: Queue) -> None:
-    tasks = [submit(queue.db, "q", "sleep", {"seconds": 0.2}, error=Permanent()) for _ in range(3)]
-    queue.db.execute("select rdq.redrive_where('q', canary => 1, per_second => 5)")
+def test_it_goes_on_after_the_first_tasks_of_a_redrive(database: str, queue: Queue) -> None:
+    tasks = [submit(queue.db, "q", "sleep", {"seconds": 0.2}, error=Permanent()) for _ in range(12)]
+    queue.db.execute("""select rdq.start_run('redrive', '{"queue": "q"}', '{"per_second": 20}')""")
     Runner(database, queues=["q"], handlers=handlers).run(until_idle=True)
     assert {queue.status(task) for task in tasks} == {"SUCCEEDED"}
 

@@ -170,9 +170,7 @@ def test_an_older_schema_is_a_finding(database: str, db: Connection, version: st
     assert version in finding.finding
 
 
-def test_a_schema_without_the_present_doctor_function_is_a_finding(
-    database: str, db: Connection
-) -> None:
+def test_a_lost_function_is_a_finding(database: str, db: Connection) -> None:
     db.execute("drop function rdq.doctor(boolean)")
     assert subjects(examine(database)) == [("error", "schema")]
 
@@ -180,7 +178,7 @@ def test_a_schema_without_the_present_doctor_function_is_a_finding(
 def test_a_lost_table_is_a_finding(database: str, db: Connection) -> None:
     db.execute("drop table rdq.due cascade")
     [finding] = examine(database)
-    assert finding.finding.startswith("it has lost a table or a view: relation")
+    assert finding.finding.startswith("it has lost a table, a view or a function: relation")
     assert finding.advice.startswith("rdq-runner migrate")
 
 

@@ -27,11 +27,12 @@ def test_tasks_that_match_a_filter_are_cancelled_after_confirmation(
     submit(db, "receipt", 2)
     filters = ("--queue", "mails", "--handler", "newsletter")
     shown = rdq("task", "cancel", *filters, "--dry-run", "--json", exits=3)
-    assert json.loads(shown.stdout)["remaining"] == 5
+    assert json.loads(shown.stdout)["matched"] == 5
     rdq("task", "cancel", *filters, stdin="n\n", exits=5)
     assert live(db) == 7
     done = rdq("task", "cancel", *filters, "--reason", "wrong text", "--json", "--yes")
-    assert json.loads(done.stdout) == {"cancelled": 5, "remaining": 0}
+    run = json.loads(done.stdout)
+    assert (run["done"], run["remaining"]) == (5, 0)
     assert live(db) == 2
     assert db.execute(
         "select affected, reason from rdq.audit_log where action = 'cancel_where'"

@@ -42,9 +42,10 @@ def test_a_copied_lane_is_refused_with_the_reason(rdq: Rdq, db: Connection, lane
     ):
         assert "copied from a chat" in rdq(*words, exits=1).stderr
     for call in (
-        *(f"{name}('q', %s)" for name in ("lane_tasks", "lane_health", "redrive_lane")),
-        "pause_lane_as_seen('q', %s, null, null, now())",
-        "resume_lane_as_seen('q', %s, null, now())",
+        *(f"{name}('q', %s)" for name in ("lane_tasks", "lane_health")),
+        "start_run('redrive', jsonb_build_object('queue', 'q', 'lane', %s::text))",
+        "pause_lane('q', %s, null, null, now())",
+        "resume_lane('q', %s, null, now())",
     ):
         with pytest.raises(psycopg.Error, match="copied from a chat"):
             db.execute(f"select rdq.{call}", [copied])
@@ -87,7 +88,6 @@ def test_a_copied_error_selects_its_tasks(rdq: Rdq, db: Connection, message: str
         for key, value in {"error_type": error_type, "message": message}.items():
             chosen = json.dumps({"queue": "q", key: value})
             assert db.execute(f"select from rdq.{function}(%s)", [chosen]).rowcount == 1
-    assert db.execute("select from rdq.dead_letters(error_type => %s)", [error_type]).rowcount == 1
     rules = json.dumps([{"match": error_type, "class": "TRANSIENT"}])
     queue = json.loads(rdq("queue", "alter", "q", f"error_rules={rules}", "--json").stdout)
     assert queue["error_rules"][0]["match"] == TYPE

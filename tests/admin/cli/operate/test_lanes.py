@@ -96,7 +96,8 @@ def test_a_lane_is_redriven_only_after_confirmation(rdq: Rdq, db: Connection) ->
     stop(db)
     rdq("lane", "redrive", "q", "acme", exits=5)
     done = rdq("lane", "redrive", "q", "acme", "--yes", "--json")
-    assert json.loads(done.stdout) == {"redriven": 1, "remaining": 0}
+    run = json.loads(done.stdout)
+    assert (run["done"], run["remaining"]) == (1, 0)
     rdq("lane", "redrive", "q", "acme", "--yes", exits=4)
 
 
@@ -127,9 +128,9 @@ def test_a_redrive_says_what_holds_it_up(rdq: Rdq, db: Connection, database: str
     [(redrive_id,)] = db.execute(
         """select run_id from rdq.start_run('redrive', '{"queue": "q"}')"""
     )
-    assert "held_up_by" not in rdq("redrive", "list").stdout
+    assert "held_up_by" not in rdq("runs", "list").stdout
     rdq("lane", "pause", "q", "acme")
-    assert "paused (1)" in rdq("redrive", "list").stdout
+    assert "paused (1)" in rdq("runs", "list").stdout
     with Terminal(database, "runs", "watch", redrive_id, columns=80) as terminal:
         terminal.expect("held up by a paused lane")
 
@@ -176,4 +177,4 @@ def test_the_advice_can_be_pasted_whatever_the_name_of_the_lane(rdq: Rdq, db: Co
         assert all(line.isprintable() for line in lines)
         script = lines[-1].replace("rdq-runner", r"printf '%s\0'")
         rdq(*subprocess.check_output(["bash", "-c", script]).decode().split("\0")[:-1])
-        assert json.loads(rdq("task", "why", task_id, "--jsonl").stdout)["cause"] == "ready"
+        assert json.loads(rdq("task", "why", task_id, "--jsonl").stdout)["code"] == "no_runner"

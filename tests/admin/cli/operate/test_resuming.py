@@ -154,7 +154,4 @@ def test_a_task_is_shown_to_those_who_cannot_read_its_checkpoint(
         role = roles.grant(roles.create("inspector"), "inspector", "*")
         assert shown(role).count("checkpoint (hidden") == 2
         shown(role, "--json")
-        db.execute(f"revoke execute on function rdq.checkpoint from {role}")
-        assert "checkpoint" not in shown(role)
-        db.execute("drop function rdq.checkpoint")
-        assert "checkpoint" not in shown(role)
+        assert "checkpoint" not in shown(roles.grant(roles.create("viewer"), "viewer", "*"))

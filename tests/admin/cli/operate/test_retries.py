@@ -105,8 +105,8 @@ def test_many_tasks_are_estimated_and_all_are_retried(rdq: Rdq, db: Connection) 
     shown = rdq("retries").stdout
     assert "~ estimated from a sample" in shown
     assert " 1 task: KeyError" in shown
-    done = json.loads(rdq("retry-now", "--all", "--per-second", 1e6, "--yes", "--json").stdout)
-    assert (done["retried"], done["skipped"], done["held"]) == (2505, 0, {})
+    done = json.loads(rdq("retry-now", "--all", "--no-slow-start", "--yes", "--json").stdout)
+    assert (done["done"], done["skipped"], done["held_up_by"]) == (2505, 0, None)
 
 
 def test_a_cause_is_listed_once_and_selected_whole(db: Connection, rdq: Rdq) -> None:
@@ -132,8 +132,12 @@ def test_a_run_that_waits_reports_all_that_it_has_taken_on(
     )
     db.execute("select rdq.pause_queue('hooks') where %s", [is_paused])
     options = ["--yes", "--json", *([] if is_paused else ["--per-second", "0.01"])]
-    done = json.loads(rdq("retry-now", "--lane", "slow", *options).stdout)
-    assert (done["retried"], done["held"]) == (30, {"queue_paused": 30} if is_paused else {})
-    assert done["last_due_at"]
-    done = json.loads(rdq("lane", "redrive", "hooks", "dead", *options).stdout)
-    assert (done["redriven"], done["remaining"]) == (30, 0)
+    for words in (["retry-now", "--lane", "slow"], ["lane", "redrive", "hooks", "dead"]):
+        run = json.loads(rdq(*words, *options).stdout)
+        assert run["matched"] == run["done"] + run["remaining"] == 30
+        assert [*(run["held_up_by"] or ())] == ["queue_paused"] * is_paused
+
+
+def test_many_tasks_are_retried_and_a_pause_is_told(rdq: Rdq, db: Connection) -> None:
+    db.execute("select rdq.pause_queue('hooks')")
+    assert "a paused queue still holds 5 tasks" in rdq("retry-now", "--all", "--yes").stderr

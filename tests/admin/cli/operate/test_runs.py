@@ -46,12 +46,63 @@ def test_a_redrive_that_asks_starts_slowly(
 
 
 @pytest.mark.parametrize("command", REDRIVES)
-def test_with_yes_all_are_sent_before_the_command_ends(
+def test_without_slow_start_all_are_sent_before_the_command_ends(
     rdq: Rdq, db: Connection, dead: Dead, command: str
 ) -> None:
     submit_crowd(db, "payments", 1001, lane="acme", error={"type": "E", "class": REDRIVES[command]})
-    rdq(*command.split(), "--yes")
+    assert " yet" not in rdq(*command.split(), "--yes", "--no-slow-start").stderr
     assert sent(db) == [1001]
+
+
+@pytest.mark.parametrize("form", ["", "--json"])
+@pytest.mark.parametrize("command", REDRIVES)
+def test_a_script_starts_slowly_and_is_told_how_to_follow_the_rest(
+    rdq: Rdq, db: Connection, dead: Dead, command: str, form: str
+) -> None:
+    db.execute(IN_LANE, [REDRIVES[command], 30])
+    said = rdq(*f"{command} --yes {form}".split()).stderr
+    [(run, done)] = db.execute("select run_id, done from rdq.runs")
+    assert done == 10
+    assert f"20 tasks not {'made due' if 'retry' in command else 'sent'} yet; " in said
+    assert said.endswith(f"to watch it: rdq-runner runs watch {run}\n")
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        *REDRIVES,
+        "dlq redrive --ids-from -",
+        "dlq archive --all",
+        "dlq restore --all",
+        "dlq purge --all",
+        "task cancel --queue payments",
+        "lane cancel payments acme",
+    ],
+)
+def test_every_command_that_starts_a_run_prints_the_rows_of_sql(
+    rdq: Rdq, db: Connection, dead: Dead, command: str
+) -> None:
+    [(archived,), (listed,)] = db.execute(IN_LANE, ["PERMANENT", 2])
+    db.execute(IN_LANE, ["TRANSIENT", 1])
+    db.execute("select rdq.archive(%s)", [archived])
+    [(preview,)] = db.execute("select to_json(p) from rdq.preview_run('purge', task_ids => '{}') p")
+    assert [*answer(rdq, f"{command} --dry-run", stdin=str(listed), exits=3)] == [*preview]
+    started = answer(rdq, f"{command} --yes", stdin=str(listed))
+    [(status,)] = db.execute("select to_json(s) from rdq.run_status(%s) s", [started["run_id"]])
+    assert ([*started], started["done"]) == ([*status], 1)
+
+
+def test_every_command_that_shows_or_steers_a_run_prints_its_status(
+    rdq: Rdq, db: Connection, dead: Dead
+) -> None:
+    dead.letters(30)
+    run = answer(rdq, "dlq redrive --all --yes")["run_id"]
+    [(status,)] = db.execute("select to_json(s) from rdq.run_status(%s) s", [run])
+    rows = [*answer(rdq, "runs list"), *answer(rdq, "top --once")["redrives"]]
+    for words in ("show", "alter --per-second 5", "pause", "resume --yes", "cancel"):
+        rows.append(answer(rdq, f"runs {words} {run}"))
+    rows.append(answer(rdq, f"runs watch {run}", exits=6))
+    assert [[*row] for row in rows] == [[*status]] * 8
 
 
 @pytest.mark.parametrize(
@@ -64,7 +115,7 @@ def test_with_yes_all_are_sent_before_the_command_ends(
         ("dlq redrive --ids-from - --no-slow-start", 12),
     ],
 )
-def test_a_script_starts_slowly_with_a_patch_or_a_list_unless_it_says_otherwise(
+def test_a_patch_or_a_list_starts_slowly_unless_the_script_says_otherwise(
     rdq: Rdq, db: Connection, dead: Dead, words: str, first: int
 ) -> None:
     ids = "\n".join(str(task_id) for (task_id,) in db.execute(IN_LANE, ["PERMANENT", 12]))
@@ -102,7 +153,6 @@ def test_a_run_in_the_background_is_steered_and_ends_while_it_is_watched(
     assert not json.loads(rdq("runs", "list", "--verb", "purge", "--json").stdout)
     assert "the cancel is PAUSED: wait" in rdq("runs", "pause", run, "--reason", "wait").stdout
     assert f"rdq-runner runs resume {run}" in rdq("runs", "watch", run, exits=6).stderr
-    assert "does not exist" in rdq("redrive", "cancel", run, exits=4).stderr
     rdq("runs", "resume", run, "--yes")
     assert rdq("runs", "watch", run).stdout == "the cancel is DONE\n1001 of 1001 cancelled\n"
     assert dead.count("mails") == 1001
@@ -116,7 +166,7 @@ def test_a_wrong_patch_that_has_succeeded_is_shown_with_its_tasks(
     rdq: Rdq, db: Connection, dead: Dead
 ) -> None:
     ids = sorted(str(task_id) for (task_id,) in db.execute(IN_LANE, ["PERMANENT", 3]))
-    run = answer(rdq, 'dlq redrive --all --patch {"currency":"NOK"} --yes')["redrive_id"]
+    run = answer(rdq, 'dlq redrive --all --patch {"currency":"NOK"} --yes')["run_id"]
     dead.work(succeed=True, at_most=2)
     assert '{"currency": "NOK"}' in rdq("runs", "show", run).stdout
     assert [row["task_id"] for row in answer(rdq, f"runs tasks {run}")] == ids
@@ -133,15 +183,33 @@ def test_a_state_selects_the_archive_and_other_ids_are_counted(rdq: Rdq, dead: D
     rdq("dlq", "archive", first)
     listed = f"{first}\n{second}\n{second}"
     done = answer(rdq, "dlq restore --ids-from - --yes", stdin=listed)
-    assert done == {"restored": 1, "skipped": 2, "skipped_why": {"dead": 1, "repeated": 1}}
+    assert (done["done"], done["left_out"]) == (1, {"dead": 1, "repeated": 1})
     rdq("dlq", "archive", first)
-    assert answer(rdq, "dlq purge --all --state archived --yes") == {"purged": 1, "remaining": 0}
+    assert answer(rdq, "dlq purge --all --state archived --yes")["done"] == 1
     assert dead.count() == 1
 
 
 def test_expected_holds_a_purge_to_a_number(rdq: Rdq, dead: Dead) -> None:
-    dead.letters(3)
+    [first, *_] = dead.letters(3)
     for more in ("--yes", "--dry-run"):
         rdq("dlq", "purge", "--all", "--expected", 2, more, exits=1)
-    rdq("dlq", "purge", "--all", "--expected", 3, "--state", "archived", "--yes", exits=2)
-    assert answer(rdq, "dlq purge --all --expected 3 --yes") == {"purged": 3, "remaining": 0}
+        rdq("dlq", "purge", "--all", "--expected", 4, more, exits=1)
+    refused = rdq("dlq", "purge", "--all", "--expected", 3, "--state", "archived", "--yes", exits=1)
+    assert "match is 0, not 3; nothing was changed" in refused.stderr
+    rdq("dlq", "purge", first, "--expected", 0, exits=2)
+    assert answer(rdq, "dlq purge --all --expected 3 --yes")["done"] == 3
+
+
+def test_expected_holds_against_a_death_that_is_committed_after_the_preview(
+    database: str, dead: Dead, connect: Connect
+) -> None:
+    dead.letters(3)
+    dying = connect(autocommit=False)
+    dying.execute(IN_LANE, ["PERMANENT", 1])
+    with Terminal(database, "dlq", "purge", "--all", "--expected", "3") as terminal:
+        terminal.expect("[y/N]")
+        dying.commit()
+        terminal.type("y")
+        assert terminal.ended() == 1
+    assert "match is 4, not 3" in terminal.output
+    assert dead.count() == 4

@@ -51,9 +51,8 @@ def test_a_search_goes_through_its_pages_and_says_where_it_has_stopped(
     assert f"--after '{first['page']}'" in rdq("task", "search", "wanted", "--limit", 2).stderr
     rest = found(rdq, "wanted", "--after", first["page"])
     assert sorted(hit["id"] for hit in first["hits"] + rest["hits"]) == sorted(wanted)
-    # As the search of dead letters has printed it.
-    released = found(rdq, "wanted", "--status", "DEAD", "--limit", 1)["page"]
-    assert "only what follows --after" in rdq("task", "search", "x", "--after", released).stderr
+    page = found(rdq, "wanted", "--status", "DEAD", "--limit", 1)["page"]
+    assert "only what follows --after" in rdq("task", "search", "x", "--after", page).stderr
 
 
 def test_an_interrupted_search_shows_what_it_has_found(

@@ -1,4 +1,4 @@
-"""People read each fact once, and one name for each thing; programs keep the released keys."""
+"""People read each fact once, and one name for each thing; programs get the keys of SQL."""
 
 import json
 import re
@@ -6,14 +6,14 @@ import re
 import pytest
 
 from tests.admin.cli.conftest import Rdq
-from tests.admin.cli.operate.test_canary import fail_again
+from tests.admin.cli.operate.test_failing_redrives import fail_again
 from tests.conftest import Connection
 from tests.support.dead_letters import Dead
 
 
 def slow_start(rdq: Rdq, dead: Dead) -> str:
     dead.letters(100, error_type="KeyError")
-    started = rdq("dlq", "redrive", "--all", "--slow-start", "--yes", "--json")
+    started = rdq("dlq", "redrive", "--all", "--yes", "--json")
     return json.loads(started.stdout)["run_id"]
 
 
@@ -50,8 +50,8 @@ def test_a_cause_has_a_fingerprint_and_a_run_has_a_run_id_in_every_table(
         first = rdq(*words, *wide).stdout
         assert re.search(rf"(?m)^fingerprint +(.*\n)?{cause['cause']}", first)
         assert not re.search(r"(?m)^cause ", first)
-    for words in (["runs", "list"], ["redrive", "list"], ["audit"]):
+    for words in (["runs", "list"], ["audit"]):
         shown = rdq(*words, *wide).stdout
         assert re.search(r"(?m)(^| )run_id ", shown)
         assert not re.search(r"(?m)(^| )redrive_id ", shown)
-    assert "redrive_id" in json.loads(rdq("redrive", "list", "--json").stdout)[0]
+    assert "redrive_id" in json.loads(rdq("audit", "--json").stdout)[0]

@@ -340,9 +340,7 @@ def test_every_named_stack_comes_back_from_its_node_exactly_and_with_the_same_fi
         recorded(hand_over, [given[0], [2, {}]])
 
 
-def test_tasks_of_an_unchanged_producer_die_and_are_redriven_with_a_canary_on_both_nodes(
-    front, tmp_path
-):
+def test_tasks_of_an_unchanged_producer_die_and_are_redriven_slowly_on_both_nodes(front, tmp_path):
     settings = '{"max_attempts": 2, "backoff_base": "10 ms"}'
     queues = [queue_on(front, worker, settings) for worker in front.workers]
     release = Release.unpack(SECOND, tmp_path / "release")
@@ -357,8 +355,9 @@ def test_tasks_of_an_unchanged_producer_die_and_are_redriven_with_a_canary_on_bo
         with RunnerProcess(dsn, tmp_path, queue=queue):
             wait_until(lambda dsn=dsn: ask(dsn, statuses) == [("DEAD", 5)])
             assert value(dsn, "select count(*) from rdq.attempt") == 10
-            ask(dsn, "select from rdq.redrive_where(%s, canary => 2, to_handler => 'ok')", queue)
-            assert value(dsn, "select canary from rdq.redrives") == 2
+            start = """select run_id from rdq.start_run('redrive', %s, '{"to_handler": "ok"}')"""
+            run = value(dsn, start, f'{{"queue": "{queue}"}}')
+            assert value(dsn, "select options -> 'slow_start' from rdq.run_status(%s)", run)
             wait_until(lambda dsn=dsn: ask(dsn, statuses) == [("SUCCEEDED", 5)])
 
 
