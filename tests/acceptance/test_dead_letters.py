@@ -238,8 +238,8 @@ def check_that_fresh_ones_were_served(
 ) -> None:
     """Check that who came meanwhile did not wait for the redrive: half of it is time enough.
 
-    That is half of its schedule, which begins after the first ten. Runners that fall behind the pace
-    take longer, and then a fresh task rightly waits for all that were due before it.
+    That is half of its schedule, which begins after the first ten. Runners that fall behind the
+    pace take longer, and then a fresh task rightly waits for all that were due before it.
     """
     assert len(fresh) > 10
     assert tonight.evidence.histories(fresh) == {("SUCCEEDED 0 v1",)}

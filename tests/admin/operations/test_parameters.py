@@ -2,7 +2,7 @@
 
 import pytest
 
-from rdq_admin.operations.filter_keys import FILTERS, OF_RETRYING, OF_TRENDS
+from rdq_admin.operations.filter_keys import FILTERS, OF_RETRYING
 from rdq_admin.operations.runs import OPTIONS
 from tests.conftest import Connection
 from tests.support.command_tree import EVERYTHING
@@ -23,13 +23,9 @@ def test_python_lists_the_filters_and_options_of_sql(db: Connection) -> None:
     }
 
 
-def test_python_knows_which_keys_retrying_tasks_and_trends_take(db: Connection) -> None:
-    keys = db.execute(
-        "select key, of_retrying, key = any (proargnames[:pronargs])"
-        " from rdq._filter_keys(), pg_proc where oid = 'rdq.dead_letter_trends'::regproc"
-    ).fetchall()
-    assert {*OF_RETRYING} == {key for key, of_retrying, _ in keys if of_retrying}
-    assert {*OF_TRENDS} == {key for key, _, of_trends in keys if of_trends}
+def test_python_knows_which_keys_retrying_tasks_take(db: Connection) -> None:
+    keys = db.execute("select key from rdq._filter_keys() where of_retrying")
+    assert {*OF_RETRYING} == {key for (key,) in keys}
 
 
 @pytest.mark.parametrize(

@@ -74,10 +74,11 @@ def test_a_fingerprint_may_be_in_capitals(rdq, db, dead):
     [(hits,)] = db.execute("select hits from rdq.search(%s)", [typed])
     assert [hit["id"] for hit in hits] == [stored]
     db.execute("select rdq.note_cause('payments', %s, note => 'known')", [typed])
-    for found in ("fingerprint from rdq.cause_notes", "name from rdq.dead_letter_trends"):
-        assert db.execute(f"select {found}(fingerprints => %s)", [[typed]]).fetchall() == [
-            (stored,)
-        ]
+    for found, argument in (
+        ("fingerprint from rdq.cause_notes(fingerprints => %s)", [typed]),
+        ("name from rdq.dead_letter_trends(%s)", json.dumps({"fingerprints": [typed]})),
+    ):
+        assert db.execute(f"select {found}", [argument]).fetchall() == [(stored,)]
     rdq("dlq", "purge", "--fingerprint", typed, "--yes")
     assert dead.count() == 0
 

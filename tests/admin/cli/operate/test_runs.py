@@ -99,8 +99,8 @@ def test_every_command_that_shows_or_steers_a_run_prints_its_status(
     run = answer(rdq, "dlq redrive --all --yes")["run_id"]
     [(status,)] = db.execute("select to_json(s) from rdq.run_status(%s) s", [run])
     rows = [*answer(rdq, "runs list"), *answer(rdq, "top --once")["redrives"]]
-    for words in ("show", "alter --per-second 5", "pause", "resume --yes", "cancel"):
-        rows.append(answer(rdq, f"runs {words} {run}"))
+    commands = ("show", "alter --per-second 5", "pause", "resume --yes", "cancel")
+    rows += [answer(rdq, f"runs {words} {run}") for words in commands]
     rows.append(answer(rdq, f"runs watch {run}", exits=6))
     assert [[*row] for row in rows] == [[*status]] * 8
 
