@@ -51,7 +51,7 @@ from rdq_runner.tasks.task import Task
 
 if TYPE_CHECKING:
     from rdq_runner.runner import Runner
-    from rdq_runner.schema.migrate import MigrationError, migrate
+    from rdq_runner.schema.migrate import MigrationError, MigrationReport, migrate
 
 __all__ = [
     "Ambiguous",
@@ -70,6 +70,7 @@ __all__ = [
     "HandlersError",
     "MalformedPayload",
     "MigrationError",
+    "MigrationReport",
     "MoreCausesEvent",
     "NewCall",
     "NewTask",
@@ -120,12 +121,12 @@ for _exception in (
 
 
 def __getattr__(name: str) -> object:
-    # The runner imports most of the package, which child processes and producers do not need.
+    # Child processes and producers need neither the runner nor the installer, which import much.
     if name == "Runner":
         from rdq_runner.runner import Runner
 
         return Runner
-    if name in ("MigrationError", "migrate"):  # they import yoyo
+    if name in ("MigrationError", "MigrationReport", "migrate"):
         from rdq_runner.schema import migrate as module
 
         return getattr(module, name)

@@ -556,7 +556,7 @@ class Runner:
         self._policies.refresh(rdq.policies(queues))
         endpoints = rdq.callbacks(queues)
         self._routes.set_callbacks(self._callbacks.register(endpoints))
-        self._resends.refresh(rdq, endpoints)
+        self._resends.refresh(endpoints)
 
     def _finish(self, lease: Lease, outcome: Outcome) -> bool:
         """Take the outcome of an attempt, from any thread; return False if it already had one."""

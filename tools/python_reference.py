@@ -40,7 +40,7 @@ SECTIONS = {
     "Testing": "testing.make_task testing.temporary_database testing.Sandbox testing.Attempt",
     "Tracing": "otel.instrument",
     "Sentry": "sentry.RdqIntegration",
-    "Migrations": "migrate database.migrate.MigrationReport MigrationError alembic.install_schema"
+    "Migrations": "migrate MigrationReport MigrationError alembic.install_schema"
     " alembic.include_name",
     "Django": "django django.Backend django.register_tasks django.ConnectionCleanup django.dsn",
     "The server": "rdq_server.app",

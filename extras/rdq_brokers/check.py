@@ -163,12 +163,6 @@ def _of_groups(dsn: conninfo.Dsn, source: Source, seen: _AtBroker) -> list[Findi
             store.announce_groups(rdq, source, seen.awaited_groups)
             rows = rdq.connection.execute(query, [source.name, seen.next_groups])
             return [Finding(text, is_note=True) for (text,) in rows]
-    except psycopg.errors.InsufficientPrivilege:  # a role with direct grants
-        text = (
-            "letters of other consumer groups go unnoticed until this role may execute"
-            " rdq.source_groups and rdq.group_warnings"
-        )
-        return [Finding(text, is_note=True)]
     except (psycopg.Error, SchemaError) as error:
         return [Finding(f"PostgreSQL: {store.reason(error)}", is_fatal=True)]
 
@@ -184,11 +178,7 @@ def _trial(dsn: conninfo.Dsn, source: Source) -> Iterator[Functions]:
 def _left_out(rdq: Functions, source: Source, task_ids: list[UUID] | None) -> list[Finding] | None:
     """Say why recovery leaves out these letters, or else the newest; None without recovery."""
     query = "select reason, words, letters from rdq.left_out(%s, %s::uuid[])"
-    try:
-        with rdq.connection.transaction():
-            rows = rdq.connection.execute(query, [source.name, task_ids]).fetchall()
-    except psycopg.errors.InsufficientPrivilege:  # a role with direct grants
-        return None
+    rows = rdq.connection.execute(query, [source.name, task_ids]).fetchall()
     if not rows:
         return None
     advice = _ADVICE_FOR_KAFKA if source.broker == "kafka" else _ADVICE

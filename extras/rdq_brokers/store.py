@@ -13,7 +13,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from datetime import datetime, timedelta
 from enum import StrEnum
-from typing import Any, Final
+from typing import Final
 from uuid import UUID
 
 import psycopg
@@ -22,7 +22,7 @@ from psycopg.types.json import Jsonb
 from rdq_brokers.adapter import BATCH_BYTES, BATCH_LETTERS, NotSent, Sighting, Source, Unread
 from rdq_brokers.letters import LeftOut, Outgoing
 from rdq_brokers.parcels import Parcel
-from rdq_runner.database.configuration_errors import needs
+from rdq_runner.database.configuration_errors import needs, remedy
 from rdq_runner.database.functions import Functions
 from rdq_runner.database.rows import Claim
 from rdq_runner.database.sessions import Database, Session, is_outage
@@ -109,7 +109,7 @@ def is_refusal(error: psycopg.Error | SchemaError) -> bool:
 def reason(error: psycopg.Error | SchemaError) -> str:
     """Return an error's message and hint, without the context that may quote a letter."""
     if isinstance(error, psycopg.Error) and (message := error.diag.message_primary):
-        return " ".join(filter(None, [f"{message}.", error.diag.message_hint]))
+        return " ".join(filter(None, [f"{message}.", error.diag.message_hint or remedy(error)]))
     return " ".join(str(error).split())
 
 
@@ -154,24 +154,12 @@ class Store:
 
     def awaits(self, groups: list[str]) -> Future[None]:
         """Say for which groups the trips wait, so that a dry run names the others."""
-
-        def call(rdq: Functions) -> None:
-            # A role with direct grants may lack it, as `intake --check` says.
-            with suppress(psycopg.errors.InsufficientPrivilege):
-                announce_groups(rdq, self._source, groups)
-
-        return self._start(call)
+        return self._start(lambda rdq: announce_groups(rdq, self._source, groups))
 
     def waits(self, problem: str | None) -> Future[object]:
         """Say why the source is not read, or that it is."""
-
-        def call(rdq: Functions) -> None:
-            # A role with direct grants may lack it, and the log has the problem too.
-            with suppress(psycopg.errors.InsufficientPrivilege):
-                query = "select rdq.source_problem(%s, %s)"
-                rdq.connection.execute(query, [self._source.name, problem])
-
-        return self._start(call)
+        query, arguments = "select rdq.source_problem(%s, %s)", [self._source.name, problem]
+        return self._start(lambda rdq: rdq.connection.execute(query, arguments))
 
     def take_in(self, parcel: Parcel) -> Future[Counter[str]]:
         """Commit a batch; count its outcomes."""
@@ -258,7 +246,7 @@ class Store:
         query = "select * from rdq.withhold(%b::uuid[], %b::uuid[], %s::text[], %s::text[])"
         claims, obstacles, messages = zip(*refusals, strict=True)
         arguments = [*_keys(claims), [*map(str, obstacles)], [*map(storable.text, messages)]]
-        return self._start(lambda rdq: {row[0] for row in _if_granted(rdq, query, arguments)})
+        return self._start(lambda rdq: {row[0] for row in rdq.connection.execute(query, arguments)})
 
     def to_review(self, after: Cursor | None) -> Future[tuple[list[LeftOut], Cursor | None]]:
         """Return a page of the letters to review, and where the next begins if there is one."""
@@ -266,7 +254,7 @@ class Store:
         def call(rdq: Functions) -> tuple[list[LeftOut], Cursor | None]:
             query = "select * from rdq.letters_to_review(%s, %s, %s)"
             arguments = [self._source.name, *(after or (None, None))]
-            rows = [LeftOut(*row) for row in _if_granted(rdq, query, arguments)]
+            rows = [LeftOut(*row) for row in rdq.connection.execute(query, arguments)]
             letters = [row for row in rows if row.origin is not None]
             return letters, (rows[-1].dead_at, rows[-1].task_id) if rows else None
 
@@ -276,7 +264,7 @@ class Store:
         """Have letters judged anew."""
         query = "select rdq.review_letters(%s, %b::uuid[], %b::jsonb[])"
         arguments = [self._source.name, [*descriptions], [*map(Jsonb, descriptions.values())]]
-        return self._start(lambda rdq: _if_granted(rdq, query, arguments))
+        return self._start(lambda rdq: rdq.connection.execute(query, arguments))
 
     def sent(self, pairs: Sequence[tuple[Claim, Outgoing]]) -> Future[object]:
         """Record the broker's confirms."""
@@ -298,13 +286,10 @@ class Store:
         """List the oldest messages that the consumer is not known to have read, after `skip`."""
 
         def call(rdq: Functions) -> dict[Trip, Unread]:
-            # A role with direct grants may have only the first of these.
-            page = "unread(%s, %s, %s)" if not skip else f"unread_behind(%s, %s, {skip:d}, %s)"
-            arguments = [self._source.name, destination, UNREAD_TASKS]
             rows = rdq.connection.execute(
                 "select task_id, attempt_no, locator, extract(epoch from age)::float8"
-                f" from rdq.{page}",
-                arguments,
+                " from rdq.unread_behind(%s, %s, %s, %s)",
+                [self._source.name, destination, skip, UNREAD_TASKS],
             )
             return {(task_id, number): Unread(*rest) for task_id, number, *rest in rows}
 
@@ -380,13 +365,6 @@ class Store:
 def clock_ahead(rdq: Functions) -> float:
     """Return by how much the database's clock is at least ahead of `time.monotonic`."""
     return rdq.clock() - time.monotonic()
-
-
-def _if_granted(rdq: Functions, query: str, arguments: Sequence[object]) -> list[tuple[Any, ...]]:
-    """Call a function that a role with direct grants may lack. Its intake then works without it."""
-    with suppress(psycopg.errors.InsufficientPrivilege):
-        return rdq.connection.execute(query, arguments).fetchall()
-    return []
 
 
 def _keys(claims: Sequence[Claim]) -> tuple[list[UUID], list[UUID]]:

@@ -13,10 +13,11 @@ from typing import Final, NamedTuple, Self
 import psycopg
 
 from rdq_runner.database.functions import Functions
+from rdq_runner.database.recorded_names import RecordedName
 
 # If a handler raises one of these errors, the path of its class becomes the attempt's error_type.
-# Fingerprints and users' error_rules depend on that, so the path stays as it was released.
-_RELEASED_MODULE: Final = "rdq_runner.database.mistakes"
+# Stored fingerprints and error_rules have this path.
+_RECORDED_MODULE: Final = "rdq_runner.database.mistakes"
 
 
 class Mistake(NamedTuple):
@@ -29,10 +30,11 @@ class Mistake(NamedTuple):
     hint: str
 
 
-class Misconfigured(psycopg.Error):
+class Misconfigured(psycopg.Error, metaclass=RecordedName):
     """An error that lasts until somebody corrects a mistake. Its second line is the hint."""
 
-    __module__ = _RELEASED_MODULE
+    __module__ = _RECORDED_MODULE
+    _defined_in = __name__
 
     mistake: Mistake
     reason: str
@@ -49,13 +51,15 @@ class Misconfigured(psycopg.Error):
 class CannotConnect(Misconfigured, psycopg.OperationalError):
     """The connection string is missing or cannot be had, or the server refuses it."""
 
-    __module__ = _RELEASED_MODULE
+    __module__ = _RECORDED_MODULE
+    _defined_in = __name__
 
 
 class NoAccess(Misconfigured, psycopg.errors.InsufficientPrivilege):
     """The role lacks a capability."""
 
-    __module__ = _RELEASED_MODULE
+    __module__ = _RECORDED_MODULE
+    _defined_in = __name__
 
 
 _NO_DSN: Final = Mistake(
@@ -103,6 +107,11 @@ _MISTAKE_BY_MESSAGE: Final = {
     ),
 }
 
+_REMEDIES: Final = {
+    "42501": "Give the role the capability worker with rdq.grant_access.",
+    "42883": "Run rdq-runner migrate.",
+}
+
 _VARIABLES: Final = ("PGHOST", "PGHOSTADDR", "PGPORT", "PGDATABASE", "PGSERVICE")
 
 
@@ -147,15 +156,6 @@ def needs(rdq: Functions, capability: str, queues: Sequence[str] | None = None) 
         raise NoAccess.by(Mistake(f"role is not a {capability}", hint), error) from error
 
 
-def lacks_function(error: psycopg.Error) -> bool:
-    """Whether a function is not in the schema, or not among the grants that were made by hand."""
-    errors = psycopg.errors
-    return isinstance(error, errors.InsufficientPrivilege | errors.UndefinedFunction)
-
-
-def missing_function(name: str) -> str:
-    """Return what to do after `lacks_function`."""
-    return (
-        f"the runner's role cannot call rdq.{name}: grant execute on it, or run rdq-runner migrate"
-        " if it does not exist"
-    )
+def remedy(error: psycopg.Error) -> str | None:
+    """Return what to do if a worker's call was denied, or its function is missing."""
+    return _REMEDIES.get(error.sqlstate or "")

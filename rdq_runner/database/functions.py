@@ -102,10 +102,7 @@ QUEUE_STATS: Final = """
 SNOOZE_STATS: Final = """
     select queue, coalesce(extract(epoch from oldest_snooze_age), 0)::float8 from rdq.snooze_stats()
     """
-"""Sent for a scrape too. It stands apart, because grants that were made by hand may lack it."""
-_MAY_READ_SNOOZES: Final = (
-    "select 1 where has_function_privilege(to_regprocedure('rdq.snooze_stats()'), 'execute')"
-)
+"""Sent for a scrape too: the oldest snooze of each queue."""
 
 OPEN_REDRIVES: Final = """
     select state, count(*)
@@ -328,18 +325,6 @@ class Functions:
             [queues],
             class_row(Endpoint),
         )
-
-    def can_resend(self) -> bool:
-        """Whether the functions for resends exist, and the role may call them."""
-        [(can,)] = self._rows(
-            """
-            select has_function_privilege(to_regprocedure('rdq.may_resend(uuid, uuid)'), 'execute')
-              and has_function_privilege(
-                to_regprocedure('rdq.complete_resent(uuid, uuid)'), 'execute'
-              )
-            """
-        )
-        return bool(can)
 
     def may_resend(self, task_ids: list[UUID], claim_tokens: list[UUID]) -> set[UUID]:
         """Return the tokens of those claims whose request may be sent a second time."""
@@ -598,7 +583,7 @@ class Functions:
     def recent_queue_stats(self) -> list[QueueStats]:
         """Return the numbers of each queue that the role may see."""
         rows = self._rows(QUEUE_STATS, row_factory=class_row(QueueStats))
-        ages = dict(self._rows(SNOOZE_STATS)) if self._rows(_MAY_READ_SNOOZES) else {}
+        ages = dict(self._rows(SNOOZE_STATS))
         return [replace(row, oldest_snooze_age_seconds=ages.get(row.queue)) for row in rows]
 
     def refresh_queue_stats(self) -> None:

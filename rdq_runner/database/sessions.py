@@ -30,7 +30,7 @@ from typing import Any, Final
 import psycopg
 
 from rdq_runner.database import conninfo
-from rdq_runner.database.configuration_errors import Misconfigured
+from rdq_runner.database.configuration_errors import Misconfigured, remedy
 from rdq_runner.database.connector import Connector
 from rdq_runner.database.functions import Functions
 from rdq_runner.database.outage_grace import OutageGrace
@@ -303,6 +303,7 @@ def _log(event: str, purpose: str, error: psycopg.Error) -> None:
         sqlstate=error.sqlstate,
         error_type=type(error).__name__,
         reason=next(iter(str(error).splitlines()), None),
+        hint=remedy(error),
     )
 
 

@@ -27,6 +27,7 @@ from typing import Any, Final
 import psycopg
 
 from rdq_runner.database.lending import Lendable
+from rdq_runner.database.recorded_names import RecordedName
 from rdq_runner.database.session_end import SessionEnd
 from rdq_runner.database.timers import Timers
 from rdq_runner.tuning import DEFAULTS
@@ -36,11 +37,12 @@ PATIENCE_SECONDS: Final = DEFAULTS.answer_seconds
 UNTIL_CANCEL: Final = 2 / 3
 
 
-class NoAnswer(psycopg.OperationalError):
+class NoAnswer(psycopg.OperationalError, metaclass=RecordedName):
     """The server did not answer within the time limit."""
 
     # Histories of transactional handlers contain this name, and error rules may match it.
     __module__ = "rdq_runner.silence"
+    _defined_in = __name__
 
 
 class Doubt:

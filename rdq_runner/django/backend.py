@@ -50,9 +50,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
       commit. It is kept as ``jsonb``, so the keys of a dict come back as text and in another order,
       and a float from 1e16 on as an int. ``task_finished`` has the value as it was returned.
       ``return_value`` raises a `ValueError` with the reason if the value could not be stored, or is
-      hidden from you. A runner that may not call ``rdq.save_result`` fails tasks before their work.
-      If it loses that right later, the tasks that it has begun succeed without a value, and it logs
-      ``result not saved`` for each.
+      hidden from you.
     - **Checks.** ``rdq.W001`` names a queue that is missing or forbidden. It is a warning, so that
       ``migrate`` can create the queue, and is left out if the database cannot be reached. Like
       Django's own checks of a database, it runs only for ``migrate``, tests and

@@ -8,28 +8,13 @@ from rdq_runner.tasks.saved_values import Result, as_json
 from rdq_runner.tasks.task import Task, store_of
 
 
-class ReturnValues:
-    """Keeps the return values of one runner's tasks."""
-
-    def __init__(self) -> None:
-        self._is_checked = False
-
-    def check(self, task: Task) -> None:
-        """Fail an attempt before its work, if the schema or the role lacks ``rdq.save_result``."""
-        if not self._is_checked:
-            store_of(task).call("save_result", None, None)
-            self._is_checked = True
-
-    def keep(self, task: Task, value: object) -> None:
-        """Keep a value for the report, or why it cannot be stored."""
-        try:
-            result = Result(_as_json(value), None, self._check_again)
-        except CheckpointRefused as refusal:
-            result = Result(None, str(refusal), self._check_again)
-        store_of(task).result = result
-
-    def _check_again(self) -> None:
-        self._is_checked = False
+def keep_return_value(task: Task, value: object) -> None:
+    """Keep a value for the report, or why it cannot be stored."""
+    try:
+        result = Result(_as_json(value), None)
+    except CheckpointRefused as refusal:
+        result = Result(None, str(refusal))
+    store_of(task).result = result
 
 
 def _as_json(value: object) -> str:

@@ -16,7 +16,7 @@ from rdq_runner.django import declarations, results
 from rdq_runner.django.backend import HANDLER_OPTIONS, Backend
 from rdq_runner.django.databases import ConnectionCleanup
 from rdq_runner.django.framework import SUCCESSFUL, framework, loaded, new_result, update
-from rdq_runner.django.return_values import ReturnValues
+from rdq_runner.django.return_values import keep_return_value
 from rdq_runner.handlers import Handlers
 from rdq_runner.tasks.calls import unless_snooze
 from rdq_runner.tasks.reports import Report
@@ -36,12 +36,11 @@ def register_tasks(handlers: Handlers) -> Handlers:
     ours = {each.alias: each for each in framework.task_backends.all() if isinstance(each, Backend)}
     if not ours:
         return handlers
-    values = ReturnValues()
     for name, declared in declarations.discover().items():
         if name not in handlers:
             owner = ours.get(declared.backend) or next(iter(ours.values()))
             options = {key: owner.options[key] for key in HANDLER_OPTIONS if key in owner.options}
-            handler = _Handler(declared, owner, ours, values)
+            handler = _Handler(declared, owner, ours)
             is_async = inspect.iscoroutinefunction(declared.func)
             register: Any = handlers.handler(name, **options)
             register(partial(_run_async if is_async else _run, handler))
@@ -57,7 +56,6 @@ class _Handler:
     declared: Any
     default_backend: Backend
     backends: dict[str, Backend]
-    values: ReturnValues
 
     def backend(self, task: Task) -> Backend:
         """Return the backend that has enqueued a task, as far as that is known."""
@@ -68,7 +66,7 @@ def _run(handler: _Handler, task: Task) -> object:
     result, call = _start(handler, task)
     update(result, _return_value=(value := unless_snooze(call())))
     if value is not None and handler.backend(task)._keeps_results:
-        handler.values.keep(task, value)
+        keep_return_value(task, value)
     return value  # the runner refuses work that was only returned, such as a generator
 
 
@@ -76,7 +74,7 @@ async def _run_async(handler: _Handler, task: Task) -> None:
     result, call = await sync_to_async(_start)(handler, task)
     update(result, _return_value=(value := unless_snooze(await call())))
     if value is not None and handler.backend(task)._keeps_results:
-        handler.values.keep(task, value)
+        keep_return_value(task, value)
 
 
 def _start(handler: _Handler, task: Task) -> tuple[Any, Callable[[], Any]]:
@@ -99,8 +97,6 @@ def _start(handler: _Handler, task: Task) -> tuple[Any, Callable[[], Any]]:
     )
     args, kwargs = declarations.arguments(declared, task)
     update(result, args=args, kwargs=kwargs)
-    if owner._keeps_results:
-        handler.values.check(task)
     _send("task_started", result)
     context = [framework.TaskContext(task_result=result)] if declared.takes_context else []
     return result, partial(declared.func, *context, *args, **kwargs)

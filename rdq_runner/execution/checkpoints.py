@@ -21,7 +21,7 @@ from typing import Final
 
 import psycopg
 
-from rdq_runner.database.configuration_errors import lacks_function, missing_function
+from rdq_runner.database.configuration_errors import remedy
 from rdq_runner.database.functions import SavedValueCall
 from rdq_runner.database.rows import Claim
 from rdq_runner.database.sessions import Database, Session, is_outage
@@ -62,10 +62,11 @@ class SessionPool:
                 with self._session() as session:
                     return _call_or_reconnect(session, function, claim, arguments)
             except psycopg.Error as error:
-                if not _may_pass(error):
+                if not is_outage(error):
                     raise
                 failures += 1
-                reason, pause = str(error).partition("\n")[0], self._database.pause(failures)
+                pause = self._database.pause(failures)
+                reason = ". ".join(filter(None, (str(error).partition("\n")[0], remedy(error))))
             if time.monotonic() >= until:
                 raise DatabaseUnavailable(f"rdq.{function} did not get through: {reason}")
             if self._log_throttle.allows(function):
@@ -143,16 +144,10 @@ def _call_or_reconnect(
     return _call_or_reconnect(session, function, claim, arguments)
 
 
-def _may_pass(error: psycopg.Error) -> bool:
-    return is_outage(error) and not lacks_function(error)
-
-
 def _for_handler(function: SavedValueCall, error: psycopg.Error) -> Exception:
     """Return the exception that a handler gets if the database refuses a call."""
     if error.sqlstate == LOST_CLAIM:
         return Cancelled("this attempt no longer holds the task")
-    if lacks_function(error):
-        return Transient(missing_function(function))
     if isinstance(error, psycopg.DataError):  # such as a character that its encoding lacks
         return CheckpointRefused(f"the database cannot store the value: {type(error).__name__}")
     kind = CheckpointRefused if error.sqlstate in BAD_VALUE else Transient

@@ -375,7 +375,7 @@ def _logged(submission: GuardedWork, failure: Failure | None, handed: Handed) ->
         return handed
     log(
         logging.WARNING,
-        "failure handed over",  # released: log filters match it
+        "failure handed over",  # users' log filters match it
         task=handed.task_id,
         queue=submission.queue,
         handler=submission.handler,

@@ -3,8 +3,6 @@
 import random
 from typing import Final
 
-import psycopg
-
 from rdq_runner.database.functions import Functions
 from rdq_runner.tasks.leases import Lease
 from rdq_runner.tasks.outcomes import Failure, MalformedPayload, Release
@@ -39,9 +37,5 @@ def fail_if_edited(rdq: Functions, lease: Lease) -> None:
     """Turn such a release into its failure, if no producer has written the payload."""
     if not (isinstance(release := lease.outcome, Release) and release.if_edited):
         return
-    try:
-        is_edited = rdq.is_edited(lease.claim.task_id, lease.claim.claim_token)
-    except psycopg.errors.InsufficientPrivilege:  # rights by hand must not hold up all reports
-        is_edited = True
-    if is_edited:
+    if rdq.is_edited(lease.claim.task_id, lease.claim.claim_token):
         lease.outcome = release.if_edited

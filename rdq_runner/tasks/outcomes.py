@@ -9,8 +9,8 @@ The class of an error decides what happens next:
 
 A handler states the class by raising `Transient`, `Permanent` or `Ambiguous`, or in the mapping
 that it is registered with. Some builtin exceptions have a class here too (see `_BUILTIN`), and a
-connection that was never made is TRANSIENT (see `refusals`). For all other exceptions the rules
-of the queue decide, in the database.
+connection that was never made is TRANSIENT (see `connect_errors`). For all other exceptions the
+rules of the queue decide, in the database.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -8,7 +8,6 @@ import logging
 
 import psycopg
 
-from rdq_runner.database.configuration_errors import lacks_function, missing_function
 from rdq_runner.database.functions import Functions
 from rdq_runner.database.sessions import is_outage
 from rdq_runner.tasks.leases import Lease
@@ -35,11 +34,9 @@ def save_result(rdq: Functions, lease: Lease, result: Result) -> None:
     except psycopg.Error as error:
         if error.sqlstate == LOST_CLAIM:  # the report still records that the work was done
             return
-        if is_outage(error) and not lacks_function(error):
+        if is_outage(error):
             raise
-        result.on_refusal()
-        hint = missing_function("save_result") if lacks_function(error) else None
-        log(logging.ERROR, "result not saved", **lease.labels, sqlstate=error.sqlstate, hint=hint)
+        log(logging.ERROR, "result not saved", **lease.labels, sqlstate=error.sqlstate)
 
 
 def _save_value_or_problem(rdq: Functions, lease: Lease, result: Result) -> None:

@@ -8,7 +8,7 @@ import asyncio
 import json
 import os
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Final, NoReturn
@@ -28,14 +28,10 @@ BAD_VALUE: Final = ("RD002", "RD006")
 
 @dataclass(frozen=True, repr=False)
 class Result:
-    """A return value as JSON, or the `problem` with it.
-
-    :param on_refusal: called if the database takes neither, as after a revoke.
-    """
+    """A return value as JSON, or the `problem` with it."""
 
     text: str | None
     problem: str | None
-    on_refusal: Callable[[], object]
 
 
 class Store(ABC):

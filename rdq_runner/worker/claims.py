@@ -10,7 +10,7 @@ from typing import Final
 
 import psycopg
 
-from rdq_runner.database.configuration_errors import Misconfigured, lacks_function, needs
+from rdq_runner.database.configuration_errors import Misconfigured, needs
 from rdq_runner.database.functions import Functions
 from rdq_runner.database.rows import Claim
 from rdq_runner.database.session_loop import Loop
@@ -124,7 +124,6 @@ class Claims(Loop):
         self._look_again = LookAgain(database.tuning.look_again_seconds, plan.poll_seconds)
         self._candidates = Candidates()
         self._has_skipped = False  # the last claims left out a part that has room
-        self._may_reclaim = True  # without the right to rdq.reclaim, no claim is saved
         self._tick_at = 0.0
         self._refresh_at = 0.0
         self._unroutable = LogThrottle()
@@ -168,11 +167,7 @@ class Claims(Loop):
         try:
             return self._claim_and_tick(rdq)
         except psycopg.Error as error:
-            # The refresh also finds out that the role has lost its right to rdq.may_resend.
-            may_lack_resend = self._resends.in_claims and isinstance(
-                error, psycopg.errors.InsufficientPrivilege
-            )
-            if not (self._has_claimed and (may_refuse_a_queue(error) or may_lack_resend)):
+            if not (self._has_claimed and may_refuse_a_queue(error)):
                 raise
             self._set_exhausted([])
             self._refresh(rdq)
@@ -312,7 +307,7 @@ class Claims(Loop):
             for part in self._limits.split(queues)
         ]
         # The first claim must not be skipped, because it tells whether the runner can work at all.
-        due_queues = rdq.due_queues if self._has_claimed and self._may_reclaim else list
+        due_queues = rdq.due_queues if self._has_claimed else list
         self._candidates.update([part for part, _ in parts], named, due_queues)
         self._has_skipped = any(part not in self._candidates for part, _ in parts)
         claimed: list[Claim] = []
@@ -342,23 +337,17 @@ class Claims(Loop):
         if not most:
             return False
         asked_at = time.monotonic()
-        try:
-            claims = rdq.claim_ahead(
-                queues,
-                plan.runner,
-                most,
-                plan.lease,
-                plan.code_version,
-                self._not_after(asked_at),
-                self._routes.only_functions,
-                self._ahead.free_bytes(),
-                self._resends.in_claims,
-            )
-        except psycopg.errors.InsufficientPrivilege:  # rights by hand must not hold up all claims
-            log(logging.WARNING, "cannot claim ahead", hint="grant execute on rdq.claim_ahead")
-            self._ahead.misjudged()
-            self._ahead.claimed(most, 0)
-            return False
+        claims = rdq.claim_ahead(
+            queues,
+            plan.runner,
+            most,
+            plan.lease,
+            plan.code_version,
+            self._not_after(asked_at),
+            self._routes.only_functions,
+            self._ahead.free_bytes(),
+            self._resends.in_claims,
+        )
         self._ahead.claimed(most, len(claims))
         if leases := leases_of(claims, asked_at):
             # Routed before any refresh, like the tasks that start at once.
@@ -378,7 +367,7 @@ class Claims(Loop):
     def _plan_next(self, rdq: Functions) -> None:
         """Plan a claim for the next due task of the queues that the last claim has emptied."""
         seconds = self._ask(rdq) if self._has_skipped else rdq.seconds_until_due(self._exhausted)
-        self._candidates.nothing_due_for(seconds if self._may_reclaim else 0.0)
+        self._candidates.nothing_due_for(seconds)
         self._schedule.next_due_in(seconds)
         if seconds <= 0 and self._candidates.has_guessed:  # no claim may have tried that task
             self._schedule.plan(0.0)
@@ -396,15 +385,7 @@ class Claims(Loop):
 
         Those would have taken back the expired leases, so the question does that too.
         """
-        if self._may_reclaim:
-            spare = self._outage_grace.spare(self._clock_ahead)
-            try:
-                return rdq.reclaim_and_ask(self._exhausted, spare)
-            except psycopg.Error as error:
-                if not lacks_function(error):
-                    raise
-                self._may_reclaim = False
-        return 0.0
+        return rdq.reclaim_and_ask(self._exhausted, self._outage_grace.spare(self._clock_ahead))
 
     def _claim_from(
         self, rdq: Functions, queues: Sequence[str] | None, most: int, successes: Successes | None

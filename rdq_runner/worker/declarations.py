@@ -8,7 +8,6 @@ from collections.abc import Sequence
 
 import psycopg
 
-from rdq_runner.database.configuration_errors import lacks_function
 from rdq_runner.database.functions import Functions
 from rdq_runner.handlers import Handlers
 from rdq_runner.tasks.handler_policies import policy_document
@@ -48,13 +47,7 @@ class Declarations:
         return queues
 
     def _send(self, rdq: Functions, queues: Sequence[str] | None) -> None:
-        try:
-            left_over = rdq.declare_policies(queues, self._policies, _log_notice)
-        except psycopg.Error as error:
-            if self._has_policy or not lacks_function(error):
-                raise
-            return  # grants that were made by hand need not have this function
-        for each in left_over:
+        for each in rdq.declare_policies(queues, self._policies, _log_notice):
             log(
                 logging.WARNING,
                 "the database has a policy that the code lacks",

@@ -11,9 +11,6 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
-import psycopg
-
-from rdq_runner.database.configuration_errors import lacks_function
 from rdq_runner.database.functions import Functions
 from rdq_runner.database.rows import Claim
 
@@ -48,18 +45,12 @@ class LookAgain:
         self._poll = poll
         self._worked_at = -math.inf
         self._needs_looks = True
-        self._may_ask = True  # grants that were made by hand may lack rdq.needs_looks
         self.at = math.inf
         """By `time.monotonic`; infinity if no look is planned."""
 
     def refresh(self, rdq: Functions, queues: Sequence[str] | None) -> None:
-        """Find out whether the queues need looks even after prompt work. In doubt, they do."""
-        try:
-            self._needs_looks = not self._may_ask or rdq.needs_looks(queues)
-        except psycopg.Error as error:
-            if not lacks_function(error):
-                raise
-            self._needs_looks, self._may_ask = True, False
+        """Find out whether the queues need looks even after prompt work."""
+        self._needs_looks = rdq.needs_looks(queues)
 
     def worked(self, *, promptly: bool = False) -> None:
         """Plan the next look, after a claim that has found a task or followed an announcement."""

@@ -235,8 +235,6 @@ class Reports(Loop):
 
     def _snooze(self, rdq: Functions, leases: list[Lease]) -> None:
         results = report_snoozes(rdq, leases)
-        if not results:  # they are failures now, which the next step reports
-            return
         settled: list[_Settled] = []
         for lease, result in zip(leases, results, strict=True):
             self._metrics.ended([lease], "RELEASED", result.stale, dead_reason=result.dead_reason)
@@ -257,7 +255,7 @@ class Reports(Loop):
             rdq.check_unlocked(*ids_and_tokens([lease]))
             is_recorded = rdq.complete_resent(lease.claim.task_id, lease.claim.claim_token)
         except psycopg.Error as error:
-            if is_outage(error) and not isinstance(error, psycopg.ProgrammingError):
+            if is_outage(error):
                 raise
             return False
         if is_recorded:

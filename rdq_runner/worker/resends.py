@@ -5,11 +5,9 @@ connection turns out to be stale, the heartbeat's thread asks once more: by then
 cancelled, withdrawn or reclaimed, or its queue may forbid repeats.
 """
 
-import logging
 from collections import deque
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
-from typing import Final
 
 import psycopg
 
@@ -17,9 +15,6 @@ from rdq_runner.database.functions import Functions
 from rdq_runner.database.rows import Endpoint
 from rdq_runner.database.sessions import is_outage
 from rdq_runner.tasks.leases import Lease, ids_and_tokens
-from rdq_runner.text.logs import LogThrottle, log
-
-_HINT: Final = "grant execute on rdq.may_resend and rdq.complete_resent"
 
 
 class Resends:
@@ -33,17 +28,13 @@ class Resends:
         self._is_on = is_on
         self._wake = wake
         self._asked: deque[tuple[Lease, Future[bool]]] = deque()
-        self._log_throttle = LogThrottle(seconds=3600)
         self.in_claims = False
         """Whether claims ask. If they do not, each callback gets a new connection."""
 
-    def refresh(self, rdq: Functions, endpoints: Sequence[Endpoint]) -> None:
-        """Let claims ask if an endpoint may be HTTPS, and the role has the functions."""
+    def refresh(self, endpoints: Sequence[Endpoint]) -> None:
+        """Let claims ask if an endpoint may be HTTPS."""
         may_be_https = any(one.url.startswith(("https:", "env:")) for one in endpoints)
-        is_wanted = self._is_on and may_be_https
-        self.in_claims = is_wanted and rdq.can_resend()
-        if is_wanted and not self.in_claims and self._log_throttle.allows(_HINT):
-            log(logging.WARNING, "cannot reuse connections", hint=_HINT)
+        self.in_claims = self._is_on and may_be_https
 
     def ask(self, lease: Lease) -> Future[bool]:
         """Ask, from any thread, whether a task may be sent again now."""
@@ -63,8 +54,6 @@ class Resends:
         try:
             if asked:
                 allowed = rdq.may_resend(*ids_and_tokens(lease for lease, _ in asked))
-        except psycopg.errors.InsufficientPrivilege:
-            self.in_claims = False
         except psycopg.Error as error:
             if is_outage(error):
                 self._asked.extend(

@@ -282,19 +282,19 @@ def test_entries_that_were_handed_back_stay_with_their_group_unless_they_are_fat
 # The rest is about the loop, which is the same for every broker. Redis is the quickest to start.
 
 
-def test_a_canary_that_comes_back_halts_its_redrive_without_a_runner(driver, intake, letters):
+def test_ten_letters_that_come_back_halt_their_redrive_without_a_runner(driver, intake, letters):
     letters.alter(max_attempts=1)
     driver.dead_letter(numbered(driver, range(50)))
     intake()
     letters.wait_for_dead(50)
-    letters.db.execute("select rdq.redrive_where(queue => 'q', canary => 2)")
+    letters.db.execute("""select rdq.start_run('redrive', '{"queue": "q"}')""")
 
     def has_halted():
         driver.consume(fails=True)
         return letters.db.execute("select state from rdq.runs").fetchone() == ("HALTED",)
 
     wait_until(has_halted, PATIENCE)
-    assert (letters.count(), driver.call("XLEN", driver.stream)) == (50, 52)
+    assert (letters.count(), driver.call("XLEN", driver.stream)) == (50, 60)
 
 
 def test_only_a_recent_transient_failure_is_retried_unasked(driver, intake, letters):
@@ -326,6 +326,25 @@ def test_two_intakes_share_a_source_beside_one_that_is_down(driver, database, db
         assert (one.problems("healthz"), one.problems("readyz")) == ([], ["sources down: 1 of 2"])
         wait_until(lambda: db.execute("select count(*) from rdq.runners").fetchone() == (2,))
         assert (one.stop(), two.stop()) == (0, 0)
+
+
+def test_a_denied_call_of_an_intake_names_the_grant_and_goes_on_after_it(
+    driver, database, db, letters, tmp_path
+):
+    role = f"intake_{uuid4().hex}"
+    db.execute(f"create role {role} login password 'worker'")
+    try:
+        db.execute("select rdq.create_queue('q')")
+        db.execute("select rdq.grant_access(%s, 'worker', '{q}')", [role])
+        db.execute(f"revoke execute on function rdq.take_in from {role}")
+        driver.dead_letter(numbered(driver, range(1)))
+        dsn = make_conninfo(database, user=role, password="worker")
+        with Intake(dsn, tmp_path, {"q": driver.settings}) as process:
+            assert "rdq.grant_access" in process.line("database refuses a source")["reason"]
+            db.execute("select rdq.grant_access(%s, 'worker', '{q}')", [role])
+            letters.wait_for_dead(1)
+    finally:
+        db.execute(f"drop owned by {role}; drop role {role}")
 
 
 def test_a_worker_needs_no_other_right_and_is_told_of_a_missing_queue(

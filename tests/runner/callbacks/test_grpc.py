@@ -14,7 +14,6 @@ from standardwebhooks import Webhook
 
 from rdq_runner.callbacks import grpc_calls
 from tests.runner.callbacks.conftest import SECRET
-from tests.runner.schema.releases import SECOND, Release
 from tests.support.commands import ROOT
 from tests.support.runners import RunnerProcess
 from tests.support.waiting import LONGEST_SECONDS, wait_until
@@ -362,14 +361,6 @@ def test_a_runner_without_the_extra_releases_and_names_it(queue, service, databa
         assert (attempt.outcome, attempt.message) == ("RELEASED", grpc_calls.missing())
         runner.wait_for("endpoint is out of reach")
         assert "[grpc]" in runner.line("endpoint is out of reach")["reason"]
-
-
-def test_a_runner_of_0_2_0_releases_the_task(queue, service, database, tmp_path):
-    release = Release.unpack(SECOND, tmp_path / "release")
-    options = ["--allow-destination", "127.0.0.1"]
-    with RunnerProcess(database, tmp_path, *options, checkout=release.folder):
-        assert first(queue, queue.send()).outcome == "RELEASED"
-    assert not service.requests
 
 
 def test_apply_sets_an_endpoint_and_then_has_nothing_to_change(queue, database, tmp_path):

@@ -1,8 +1,10 @@
 """A handler saves checkpoints and snoozes, however it is run and whatever the database does."""
 
+import re
 import threading
 from queue import SimpleQueue
 
+import pytest
 from psycopg.conninfo import make_conninfo
 
 from rdq_runner import Handlers, Snooze
@@ -137,25 +139,30 @@ def test_both_work_behind_a_transaction_pooler(db, queue, pooler, start):
     assert [saved(db, task_id) for task_id in task_ids] == [[1, 2, 3]] * 3
 
 
-def test_a_role_without_the_grants_gets_failures_that_name_them(database, db, queue, start):
+@pytest.mark.parametrize("function", ["load_checkpoint", "snooze_many"])
+def test_a_denied_call_names_the_grant_and_waits_for_it(
+    database, db, queue, start, caplog, function
+):
     role = f"worker_of_{db.info.dbname}"
     db.execute(f"create role {role}")
     db.execute("select rdq.grant_access(%s, 'worker')", [role])
-    db.execute(f"revoke execute on function rdq.load_checkpoint, rdq.snooze_many from {role}")
+    db.execute(f"revoke execute on function rdq.{function} from {role}")
     handlers = Handlers()
-    handlers.handler("load_checkpoint")(lambda task: task.checkpoint())
 
-    @handlers.handler("snooze_many")
-    def snooze(task):
-        raise Snooze(0)
+    @handlers.handler("resume")
+    def resume(task):
+        if not task.checkpoint():
+            task.save_checkpoint(1)
+            raise Snooze(0)
 
     queue.alter(max_attempts=1)
     runner = start(dsn=make_conninfo(database, options=f"-c role={role}"), handlers=handlers)
     try:
-        for name in handlers:
-            queue.wait_for("DEAD", task_id := queue.submit(name))
-            [attempt] = queue.history(task_id)
-            assert f"cannot call rdq.{name}: grant execute" in attempt.message
+        task_id = queue.submit("resume")
+        wait_until(lambda: re.search(rf"{function}.*rdq\.grant_access", caplog.text))
+        db.execute("select rdq.grant_access(%s, 'worker')", [role])
+        queue.wait_for("SUCCEEDED", task_id)
+        assert queue.outcomes(task_id) == ["RELEASED", "SUCCEEDED"]
     finally:
         runner.stop()
         db.execute(f"drop owned by {role}; drop role {role}")

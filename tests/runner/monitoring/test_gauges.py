@@ -8,7 +8,6 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from rdq_runner import submit
-from rdq_runner.database.functions import Functions
 from rdq_runner.database.sessions import Database
 from rdq_runner.monitoring import gauges
 from rdq_runner.monitoring.gauges import QueueGauges
@@ -131,14 +130,6 @@ def test_a_runner_without_the_capability_viewer_reports_it_and_works(
         assert [e["sqlstate"] for e in said] == ["42501"]
         assert said[0]["hint"].endswith(f"select rdq.grant_access('{user}', 'viewer', '{{q}}');")
         watched.process.stop()
-
-
-def test_a_role_that_may_not_ask_for_snoozes_keeps_its_other_gauges(queue: Queue) -> None:
-    with role(queue, "viewer", "{q}") as user:
-        queue.db.execute(f"revoke execute on function rdq.snooze_stats from {user}")
-        with psycopg.connect(make_conninfo(queue.db.info.dsn, user=user)) as db:
-            [stats] = Functions(db).recent_queue_stats()
-    assert (stats.due, stats.oldest_snooze_age_seconds) == (0, None)
 
 
 def test_a_locked_table_delays_a_scrape_only_for_seconds(queue: Queue, watch: Watch) -> None:

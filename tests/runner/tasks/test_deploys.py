@@ -88,9 +88,6 @@ def test_a_runner_asks_with_a_workers_rights_and_halts_if_it_may_not(
         queue.wait_for("DEAD", patched)
         assert queue.outcomes(patched) == ["FAILED"] * 2
         assert "no such argument in this runner" in caplog.text
-
-        db.execute(f"revoke execute on function rdq.is_edited from {role}")
-        queue.wait_for("DEAD", queue.submit("plain", **NEWER))
     finally:
         runner.stop()
         db.execute(f"drop owned by {role}; drop role {role}")

@@ -169,12 +169,11 @@ def test_the_configuration_file_turns_it_off(backlog, tmp_path):
     assert backlog.having("SUCCEEDED") == tasks
 
 
-def test_a_runner_whose_rights_were_granted_by_hand_works_without_claiming_ahead(backlog):
+def test_the_capability_worker_is_enough_to_claim_ahead(backlog):
     role, db = f"rdq_test_{uuid4().hex}", backlog.queue.db
     db.execute(f"create role {role}")
     try:
         db.execute("select rdq.grant_access(%s, 'worker')", [role])
-        db.execute(f"revoke execute on function rdq.claim_ahead from {role}")
         tasks = backlog.add(100)
         runner = backlog.run("--until-idle", role=role)
         assert runner.ended() == 0
@@ -182,7 +181,7 @@ def test_a_runner_whose_rights_were_granted_by_hand_works_without_claiming_ahead
         db.execute(f"drop owned by {role}; drop role {role}")
     assert backlog.having("SUCCEEDED") == tasks
     complaints = [event["event"] for event in runner.events if event["level"].lower() != "info"]
-    assert complaints == ["cannot claim ahead"]
+    assert complaints == []
 
 
 def test_slow_handlers_never_claim_ahead(backlog):

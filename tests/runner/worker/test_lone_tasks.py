@@ -30,18 +30,12 @@ def queues(queue):
 
 
 @pytest.fixture
-def dsn_without(database, db):
-    """Returns the DSN of a worker that lacks a function, as after grants by hand, or None."""
+def worker_dsn(database, db):
+    """The DSN of a role that has only the capability worker."""
     role = f"rdq_worker_{uuid4().hex}"
     db.execute(f"create role {role}")
     db.execute("select rdq.grant_access(%s, 'worker')", [role])
-
-    def dsn_without(function):
-        if function:
-            db.execute(f"revoke execute on function rdq.{function} from {role}")
-        return make_conninfo(database, options=f"-c role={role}")
-
-    yield dsn_without
+    yield make_conninfo(database, options=f"-c role={role}")
     db.execute(f"drop owned by {role}; drop role {role}")
 
 
@@ -206,13 +200,12 @@ def abandon(db, name):
     return task
 
 
-@pytest.mark.parametrize("lacking", [None, "reclaim"])
 @pytest.mark.parametrize("cause", ["a task of another queue", "a poll"])
 def test_an_expired_lease_in_an_idle_limited_queue_does_not_wait_for_the_tick(
-    queue, queues, calls, dsn_without, start, cause, lacking
+    queue, queues, calls, worker_dsn, start, cause
 ):
     polls = {"poll_interval": 0.05} if cause == "a poll" else {}
-    start(dsn=dsn_without(lacking), queues=RUNNERS["limited queues"], **NEVER_LOOKS | polls)
+    start(dsn=worker_dsn, queues=RUNNERS["limited queues"], **NEVER_LOOKS | polls)
     wait_until(queue.listener)
     least_cost(queue, calls)
     task = abandon(queue.db, "silent")
@@ -255,17 +248,16 @@ def test_a_claim_is_prompt_only_if_it_got_each_announced_task_before_a_submit_co
 
 
 @pytest.mark.parametrize(
-    ("names", "lacking", "first_look"),
+    ("names", "first_look"),
     [
-        pytest.param(["other-0"], None, 1.1, id="default settings"),
-        pytest.param(["other-0", "silent"], None, 0.1, id="notify off"),
-        pytest.param(["other-0", "q"], None, 0.1, id="short retries"),
-        pytest.param(None, None, 0.1, id="all queues"),
-        pytest.param(["other-0"], "needs_looks", 0.1, id="rights by hand"),
+        pytest.param(["other-0"], 1.1, id="default settings"),
+        pytest.param(["other-0", "silent"], 0.1, id="notify off"),
+        pytest.param(["other-0", "q"], 0.1, id="short retries"),
+        pytest.param(None, 0.1, id="all queues"),
     ],
 )
 def test_prompt_work_puts_off_the_next_look_only_if_no_task_can_come_unannounced(
-    queue, queues, dsn_without, start, monkeypatch, names, lacking, first_look
+    queue, queues, worker_dsn, start, monkeypatch, names, first_look
 ):
     planned, worked = [], LookAgain.worked
 
@@ -275,7 +267,7 @@ def test_prompt_work_puts_off_the_next_look_only_if_no_task_can_come_unannounced
 
     monkeypatch.setattr(look_again, "time", SimpleNamespace(monotonic=lambda: FAR_AHEAD))
     monkeypatch.setattr(LookAgain, "worked", work_promptly)
-    start(dsn=dsn_without(lacking), queues=names, **only_notices())
+    start(dsn=worker_dsn, queues=names, **only_notices())
     wait_until(lambda: planned)
     assert planned[0] - FAR_AHEAD == pytest.approx(first_look, abs=0.01)
 

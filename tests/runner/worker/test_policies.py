@@ -252,19 +252,18 @@ def test_the_capability_worker_is_enough_to_declare(
     assert attempts_until_death(queue) == 2
 
 
-def test_a_role_that_may_not_declare_works_only_without_policies(
-    database: str, queue: Queue, role: str, caplog: pytest.LogCaptureFixture
+@pytest.mark.parametrize("policy", [{}, {"max_attempts": 2}])
+def test_a_role_that_may_not_declare_does_not_start_and_is_told_the_grant(
+    database: str, queue: Queue, role: str, policy: dict[str, int]
 ) -> None:
     queue.db.execute("select rdq.grant_access(%s, 'worker', '{q}')", [role])
     queue.db.execute(f"revoke execute on function rdq.declare_policies from {role}".encode())
     task = queue.submit("act")
-    with pytest.raises(psycopg.errors.InsufficientPrivilege, match="declare_policies"):
-        work(as_role(database, role), with_policy(max_attempts=2))
+    with pytest.raises(
+        psycopg.errors.InsufficientPrivilege, match=r"declare_policies\n.*rdq\.grant_access"
+    ):
+        work(as_role(database, role), with_policy(**policy))
     assert queue.outcomes(task) == []
-    caplog.clear()
-    work(as_role(database, role), with_policy())
-    assert len(queue.outcomes(task)) == 5
-    assert not [event for event in events(caplog) if "database" in event]
 
 
 @pytest.mark.parametrize(

@@ -159,18 +159,13 @@ def test_the_switch_gives_each_request_a_new_connection(shop, start):
     assert shop.receiver.connections == 3
 
 
-def test_a_role_that_loses_the_function_goes_on_with_new_connections(
-    shop, start, db, database, caplog
-):
+def test_the_capability_worker_is_enough_to_send_again(shop, start, db, database):
     role = f"rdq_test_{uuid4().hex}"
     db.execute(f"create role {role}")
     db.execute("select rdq.grant_access(%s, 'worker')", [role])
     runner = start(dsn=make_conninfo(database, options=f"-c role={role}"))
     try:
         assert shop.story(shop.play(fin)) == (2, "SUCCEEDED")
-        db.execute(f"revoke execute on function rdq.may_resend from {role}")
-        assert shop.story(shop.play(fin)) == (2, "AMBIGUOUS SUCCEEDED")
-        assert "cannot reuse connections" in caplog.text
     finally:
         runner.stop()
         db.execute(f"drop owned by {role}; drop role {role}")

@@ -158,23 +158,20 @@ class Cases(unittest.TestCase):
         with raises(ValueError, match="redact"):
             _ = result.return_value
 
-    def test_a_runner_that_cannot_save_fails_before_the_work(self):
-        self.handlers = register_tasks(Handlers())
-        self.rdq.connection.execute("alter function rdq.save_result rename to missing")
-        result = self.attempt(play.enqueue("cancel", "return", value=1))
-        self.rdq.connection.execute("alter function rdq.missing rename to save_result")
-        assert "save_result" in result.errors[0].traceback
-        assert self.attempt(result).return_value == 1
-
-    def test_a_save_that_is_refused_after_the_work_repeats_nothing_and_halts_the_next(self):
-        with self.assertLogs("rdq_runner", "ERROR") as logs:
-            hide = "alter function rdq.save_result rename to missing"
-            done = self.attempt(play.enqueue("sql", value=hide))
-            later = self.attempt(play.enqueue("cancel", "return", value=1))
+    def test_a_save_whose_function_is_missing_waits_for_it_and_repeats_nothing(self):
+        hide = "alter function rdq.save_result rename to missing"
+        result = play.enqueue("sql", value=hide)
+        with (
+            self.assertLogs("rdq_runner", "WARNING") as logs,
+            Runner(dsn(), queues=["default"], handlers=register_tasks(Handlers())),
+        ):
+            while "rdq-runner migrate" not in str(logs.output):
+                time.sleep(0.05)
             self.rdq.connection.execute("alter function rdq.missing rename to save_result")
-            assert (done.status, done.attempts) == ("SUCCESSFUL", 1)
-        assert done.id in logs.output[0]
-        assert self.attempt(later).return_value == 1
+            while not result.is_finished:
+                result.refresh()
+                time.sleep(0.05)
+        assert (result.return_value, result.attempts) == (hide, 1)
 
     def test_a_save_that_waits_is_no_part_of_the_attempt(self):
         returned, handlers = threading.Event(), Handlers()

@@ -146,7 +146,7 @@ def test_results_say_what_became_of_a_task_and_sentry_hears_once_of_its_death(pr
         + sentry.replace("init(", "init(auto_enabling_integrations=False, ")
     )
     run = "import django, unittest; django.setup(); unittest.main('shop.tasks')"
-    assert "Ran 15 tests" in project.type(f'PACKAGE={PACKAGES[-1]} python -c "{run}"')
+    assert "Ran 14 tests" in project.type(f'PACKAGE={PACKAGES[-1]} python -c "{run}"')
 
 
 def test_a_given_log_level_applies_beside_the_projects_own_logging(project, database):
