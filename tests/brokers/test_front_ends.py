@@ -46,7 +46,7 @@ def test_a_letter_is_followed_from_its_broker_and_back(console, driver, tmp_path
         me.wait("select unheard <> '{}' from rdq.sources")
 
         preview = me.shell("dlq redrive --queue q --dry-run", exits=3)
-        for shown in (preview, me.page("/redrives/new?queue=q&until=0s")):
+        for shown in (preview, me.page("/runs/redrive/new?queue=q&until=0s")):
             assert f"2 will be sent back to {to} (redis)" in shown
             assert "1 cannot be sent back" in shown
             assert "No consumer listens there now" in shown
@@ -55,57 +55,57 @@ def test_a_letter_is_followed_from_its_broker_and_back(console, driver, tmp_path
         assert len(me.api("/dead-letters?dead_reason=DEAD_LETTERED")["items"]) == 3
         me.shell(f"dlq purge {lost.task_id} --reason lost --yes")
 
-        me.shell("dlq redrive --queue q --canary 1 --yes")
-        me.wait("select sent = 1 from rdq.sources")
+        me.shell("dlq redrive --queue q --yes")
+        me.wait("select sent = 2 from rdq.sources")
         run = me.site.value("select run_id from rdq.runs where verb = 'redrive'")
-        canary = me.site.value("select task_id from rdq.lease")
+        first = me.site.value("select task_id from rdq.trip order by locator::text limit 1")
         silence = f"waiting for its window; no consumer listens on {to}"
 
         for shown in (
-            *(me.shell(f"{verb} {canary}") for verb in ("task show", "task why", "dlq show")),
+            *(me.shell(f"{verb} {first}") for verb in ("task show", "task why", "dlq show")),
             me.shell(f"runs show {run}"),
-            me.page(f"/tasks/{canary}"),
-            me.page(f"/redrives/{run}"),
+            me.page(f"/tasks/{first}"),
+            me.page(f"/runs/{run}"),
         ):
             assert silence in shown
             assert f"ent back to {to}" in shown
             assert "lease ends" not in shown
-        for shown in (me.shell(f"task why {canary}"), me.page(f"/tasks/{canary}")):
+        for shown in (me.shell(f"task why {first}"), me.page(f"/tasks/{first}")):
             assert "It waits for its group to acknowledge the entry" in shown
             assert "task settle" in shown
-        for shown in (me.shell(f"dlq show {canary}"), me.page(f"/tasks/{canary}")):
+        for shown in (me.shell(f"dlq show {first}"), me.page(f"/tasks/{first}")):
             assert "a name longer than the body" in shown
         assert "header" in me.shell("task search tenant=a")
         for shown in (me.shell("task list q IN_FLIGHT"), me.page("/queues/q?status=IN_FLIGHT")):
             assert to in shown
             assert "lease" not in shown.partition("Settings")[0].lower()
-        assert "lease_expires_at -" in me.shell(f"task show {canary}")
-        [listed] = me.api("/queues/q/tasks?status=IN_FLIGHT")["items"]
-        assert (listed["destination"], bool(listed["sent_at"])) == (to, True)
+        assert "lease_expires_at -" in me.shell(f"task show {first}")
+        listed = me.api("/queues/q/tasks?status=IN_FLIGHT")["items"]
+        assert [(each["destination"], bool(each["sent_at"])) for each in listed] == [(to, True)] * 2
         assert me.api("/queues/q")["source"]["unheard"] == [to]
-        wait_until(lambda: intake.metric("rdq_queue_sent_back") == 1, PATIENCE)
+        wait_until(lambda: intake.metric("rdq_queue_sent_back") == 2, PATIENCE)
 
         returned = consumed(driver, 2)
         me.wait("select state = 'DONE' and undecided = 0 from rdq.runs where verb = 'redrive'")
         assert "2 succeeded (presumed)" in me.shell(f"runs watch {run}")
-        assert "Every task has succeeded (presumed)" in me.page(f"/redrives/{run}")
-        assert me.api(f"/redrives/{run}")["presumed"] == "ALL"
-        assert me.api(f"/tasks/{canary}")["presumed"] is True
-        for line in ("queue list", "top --once", "runs list", f"dlq history {canary}"):
+        assert "Every task has succeeded (presumed)" in me.page(f"/runs/{run}")
+        assert me.api(f"/runs/{run}")["presumed"] == "ALL"
+        assert me.api(f"/tasks/{first}")["presumed"] is True
+        for line in ("queue list", "top --once", "runs list", f"dlq history {first}"):
             assert "presumed" in me.shell(line)
-        for path in ("/", "/queues", "/queues/q", f"/tasks/{canary}"):
+        for path in ("/", "/queues", "/queues/q", f"/tasks/{first}"):
             assert "presumed" in me.page(path)
 
         driver.dead_letter(returned[:1])
         [late] = letters.wait_for_dead(1)
-    assert f"failed later, as {late.task_id}" in me.shell(f"dlq history {canary}")
-    assert f'href="/tasks/{late.task_id}"' in me.browser.get(f"/tasks/{canary}").text
-    assert f'href="/tasks/{canary}"' in me.browser.get(f"/tasks/{late.task_id}").text
+    assert f"failed later, as {late.task_id}" in me.shell(f"dlq history {first}")
+    assert f'href="/tasks/{late.task_id}"' in me.browser.get(f"/tasks/{first}").text
+    assert f'href="/tasks/{first}"' in me.browser.get(f"/tasks/{late.task_id}").text
     assert f"a redrive sends it back to {to} (redis)" in me.shell(f"dlq show {late.task_id}")
     assert "sends dead letters back to redis" in me.page(f"/causes/{late.fingerprint}")
-    assert "Send again" in me.page(f"/tasks/{canary}")
+    assert "Send again" in me.page(f"/tasks/{first}")
     me.shell(f"dlq purge {late.task_id} --reason copy --yes")
-    assert "is DEAD" in me.shell(f"task settle {canary} failed")
+    assert "is DEAD" in me.shell(f"task settle {first} failed")
 
 
 def test_nothing_calls_a_presumed_success_delivered(console, driver, tmp_path):  # noqa: F811
