@@ -135,14 +135,7 @@ func (c *calls) report(ctx context.Context, claims []*claim) error {
 // reportSnoozes does not leave a snooze to be repeated that the database would refuse for ever.
 func (c *calls) reportSnoozes(ctx context.Context, claims []*claim) error {
 	err := c.snoozeMany(ctx, claims)
-	switch {
-	case lacksFunction(err):
-		for _, snoozed := range claims {
-			r := &snoozed.reports[0]
-			*r = failed(describe(Transient(needsUpgrade(err), RetryAfter(r.snooze.delay))))
-		}
-		return c.report(ctx, claims)
-	case len(claims) == 1 && strings.HasPrefix(sqlState(err), "22"):
+	if len(claims) == 1 && strings.HasPrefix(sqlState(err), "22") {
 		// The database's encoding lacks a character of the reason.
 		r := &claims[0].reports[0]
 		r.snooze = &snooze{r.snooze.delay, beyondASCII.ReplaceAllLiteralString(r.snooze.reason, "?")}

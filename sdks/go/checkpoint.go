@@ -128,8 +128,6 @@ func (c claimedCheckpoint) call(ctx context.Context, row func(scanner) error, st
 	case unstorableStates.MatchString(sqlState(err)):
 		// Without the error, which may quote the value.
 		return Permanent(invalid("the database cannot store the checkpoint (%s)", sqlState(err)))
-	case lacksFunction(err):
-		return needsUpgrade(err)
 	}
 	return err
 }

@@ -80,20 +80,8 @@ func typed(err error) error {
 	return &Error{Code: code, Message: err.Error(), cause: err}
 }
 
-// lacksFunction tells whether the schema has no such function, or the role no grant for it.
-func lacksFunction(err error) bool {
-	code := sqlState(err)
-	return code == "42883" || code == "42501"
-}
-
-const upgradeAdvice = "run rdq-runner migrate, and give this role the capability worker with rdq.grant_access"
-
-// needsUpgrade says what to do if that is a function of checkpoints or snoozes, which a worker does not
-// need for its start.
-func needsUpgrade(err error) error {
-	return fmt.Errorf("rdq: checkpoints and snoozes need revision 30 of the schema, and a grant of their functions: "+
-		upgradeAdvice+" (%w)", err)
-}
+// insufficientPrivilege is the SQLSTATE that a role without the capability gets.
+const insufficientPrivilege = "42501"
 
 func invalid(format string, args ...any) error {
 	return &Error{Code: ErrInvalidArgument.Code, Message: fmt.Sprintf(format, args...)}

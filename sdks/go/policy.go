@@ -92,16 +92,11 @@ func (x *exchanger) declare(ctx context.Context) error {
 		return nil
 	}
 	err := x.declarePolicies(ctx, queues, x.policies)
-	hasPolicy := slices.ContainsFunc(slices.Collect(maps.Values(x.policies)), func(p policy) bool { return len(p) > 0 })
-	// Without a policy, a worker needs neither the function nor the right to call it.
-	if err == nil || !hasPolicy && x.conn != nil {
+	if err == nil {
 		x.declared, x.hasStarted = append(x.declared, queues...), true
 		return nil
 	}
-	if lacksFunction(err) {
-		err = fmt.Errorf("rdq: the policies of handlers need a newer schema, and a grant of their function: "+upgradeAdvice+" (%w)", err)
-	}
-	if !x.hasStarted && (lacksFunction(err) || errors.Is(err, ErrInvalidArgument)) {
+	if !x.hasStarted && (sqlState(err) == insufficientPrivilege || errors.Is(err, ErrInvalidArgument)) {
 		x.refusal = err
 	}
 	return err

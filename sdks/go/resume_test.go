@@ -132,22 +132,27 @@ func TestWhatCannotBeStoredOrReadIsRefusedWithoutBeingQuoted(t *testing.T) {
 	equal(t, must(task.LoadCheckpoint(ctx, &got)), false)
 }
 
-func TestWithoutTheGrantsASaveAndASnoozeFailAndSayWhatToDo(t *testing.T) {
+func TestARefusedSaveSaysWhatToDoAndARefusedSnoozeWaitsForTheGrant(t *testing.T) {
 	b := newBed(t)
 	b.exec(fmt.Sprintf(`create role %[1]s; select rdq.grant_access('%[1]s', 'worker');
 		revoke all on function rdq.save_checkpoint, rdq.snooze_many from %[1]s`, b.queue))
 	defer b.exec(fmt.Sprintf("select rdq.revoke_access('%[1]s', 'worker'); drop role %[1]s", b.queue))
-	config := b.pool.Config()
+	owner, config := b.pool, b.pool.Config()
 	config.ConnConfig.RuntimeParams["role"] = b.queue
 	b.pool = must(pgxpool.NewWithConfig(b.ctx, config))
 	defer b.pool.Close()
 	rdq.Handle(b.handlers, func(ctx context.Context, task charging) error {
-		contains(t, task.SaveCheckpoint(ctx, 1).Error(), "rdq-runner migrate")
-		return rdq.Snooze(0, "")
+		contains(t, task.SaveCheckpoint(ctx, 1).Error(), "rdq.grant_access")
+		return rdq.Snooze(time.Hour, "")
 	})
-	id := b.submit(Charge{}, &rdq.SubmitOpts{MaxAttempts: 1})
-	b.drain(rdq.WorkerConfig{})
-	contains(t, b.envelope(id).Dead.Message, "rdq-runner migrate")
+	id := b.submit(Charge{}, nil)
+	lines := make(logLines, 100)
+	stop := b.start(rdq.WorkerConfig{Logger: slog.New(slog.NewTextHandler(lines, &slog.HandlerOptions{Level: slog.LevelWarn}))})
+	defer stop()
+	contains(t, receive(b, lines), "rdq.grant_access")
+	must(owner.Exec(b.ctx, "select rdq.grant_access($1, 'worker')", b.queue))
+	b.until(func() bool { return b.history(id) != "" })
+	contains(t, b.history(id), "RELEASED")
 }
 
 func TestARefusedCheckpointIsPermanent(t *testing.T) {

@@ -3,6 +3,7 @@ package rdq
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"strings"
@@ -127,6 +128,8 @@ func (s *session) query(ctx context.Context, row func(scanner) error, statement 
 	// 25006 comes from a primary that has become a standby.
 	if code := sqlState(err); code == "" || code == "25006" || strings.HasPrefix(code, "08") || s.conn.IsClosed() {
 		s.close()
+	} else if code == insufficientPrivilege {
+		return fmt.Errorf("%w; give this role the capability worker with rdq.grant_access", err)
 	}
 	return err
 }

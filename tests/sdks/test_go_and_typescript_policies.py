@@ -203,18 +203,13 @@ def test_a_wrong_value_is_refused_at_the_start_by_name(program: Program, db: Con
     assert db.execute("select from rdq.handler_policies('q')").rowcount == 0
 
 
-@pytest.mark.parametrize("lack", ["function", "grant"])
-def test_only_a_worker_with_policies_needs_the_function_and_its_grant(
-    program: Program, db: Connection, role: str, lack: str
+def test_a_worker_that_may_not_declare_does_not_start_and_says_what_to_do(
+    program: Program, db: Connection, role: str
 ) -> None:
-    if lack == "function":
-        db.execute(f"drop {DECLARE} cascade")
-    else:
-        db.execute(f"revoke execute on {DECLARE} from {role}".encode())
-        program = replace(program, variables={**program.variables, "PGOPTIONS": f"-c role={role}"})
+    db.execute(f"revoke execute on {DECLARE} from {role}".encode())
+    program = replace(program, variables={**program.variables, "PGOPTIONS": f"-c role={role}"})
     program.submit("fail", "plain")
 
-    assert "run rdq-runner migrate" in program.run("serve", succeeds=False)
+    for mode in ("serve", "bare"):
+        assert "rdq.grant_access" in program.run(mode, succeeds=False)
     assert program.waits() == {}
-    assert "polic" not in program.run("bare")
-    assert program.waits().keys() == {"plain"}

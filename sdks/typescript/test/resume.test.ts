@@ -149,19 +149,27 @@ test("what cannot be stored is refused without being quoted", async () => {
   await assert.rejects(loadCheckpoint({ signal, stopping, complete }), /testContext/);
 });
 
-test("without the grants, a save and a snooze fail and say what to do", async (t) => {
+test("a refused save says what to do, and a refused snooze waits for the grant", async (t) => {
   const type = await newType({ max_attempts: 1 });
   const role = type.queue.replaceAll("-", "");
   await pool.query(`create role ${role}; select rdq.grant_access('${role}', 'worker');
     revoke all on function rdq.save_checkpoint, rdq.snooze_many from ${role}`);
   t.after(() => pool.query(`select rdq.revoke_access('${role}', 'worker'); drop role ${role}`));
-  const tasks = await rdq.submitMany(type, [{ payload: "save" }, { payload: "snooze" }]);
-  await newWorker({ connection: { options: `-c role=${role}` } })
-    .handle(type, ({ payload }, context) =>
-      payload === "save" ? saveCheckpoint(context, 1) : Promise.reject(new SnoozeError(0)),
-    )
-    .runUntilIdle();
-  for (const { id } of tasks) assert.match(String((await rdq.envelope(id)).dead?.message), /rdq-runner migrate/);
+  const [save, snooze] = [await rdq.submit(type, "save"), await rdq.submit(type, "snooze")];
+  const log: string[] = [];
+  const stop = start(
+    t,
+    newWorker({ connection: { options: `-c role=${role}` } }, log).handle(type, ({ payload }, context) =>
+      payload === "save" ? saveCheckpoint(context, 1) : Promise.reject(new SnoozeError(HOUR_MS)),
+    ),
+  );
+  await until(() => hasStatus(save.id, "DEAD"));
+  assert.match(String((await rdq.envelope(save.id)).dead?.message), /rdq\.grant_access/);
+  await until(() => log.some((line) => /snooze_many.*rdq\.grant_access/.test(line)));
+  await rows("select rdq.grant_access($1, 'worker')", role);
+  await until(() => hasStatus(snooze.id, "PENDING"));
+  assert.deepEqual(await outcomes(snooze.id), ["RELEASED"]);
+  await stop();
 });
 
 test("a call that snoozes past its deadline is stored until then", async () => {

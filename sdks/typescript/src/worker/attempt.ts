@@ -8,7 +8,7 @@ import { snoozeIn } from "../snooze.js";
 import type { Task, TaskContext } from "../task.js";
 import { now } from "./alarm.js";
 import { type SessionPool, UnavailableError } from "./session-pool.js";
-import { needsUpgrade, type Row, summary } from "./session.js";
+import { type Row, summary } from "./session.js";
 import type { Settings } from "./settings.js";
 
 /** A handler with its decoding, and perhaps its middleware. */
@@ -243,7 +243,7 @@ export class Attempt {
 }
 
 /** Returns the outcome of a handler that has ended with this error. */
-export function failed(error: unknown): Outcome {
+function failed(error: unknown): Outcome {
   return { kind: "failed", failure: { ...describeFailure(error), still_running: false } };
 }
 
@@ -282,7 +282,7 @@ class ClaimedCheckpoint implements CheckpointStore {
       // Without the cause, which may quote the value.
       if (TOO_DEEP_OR_LARGE.test(code)) throw new PermanentError(summary(error));
       if (UNSTORABLE.test(code)) throw new PermanentError(`the database cannot store the checkpoint (${code})`);
-      if (code !== "RD004") throw needsUpgrade(error) ?? error;
+      if (code !== "RD004") throw error;
       attempt.lose();
       throw attempt.interrupt(NOT_HELD);
     });

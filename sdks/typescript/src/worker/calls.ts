@@ -2,14 +2,13 @@
 
 import { hostname } from "node:os";
 import { codeOf, ignore } from "../database.js";
-import { TransientError } from "../errors.js";
 import { once } from "../failure.js";
 import type { Task } from "../task.js";
 import { now } from "./alarm.js";
-import { Attempt, failed } from "./attempt.js";
+import { Attempt } from "./attempt.js";
 import type { Observer, Verdict } from "./observer.js";
 import type { Policies } from "./policy.js";
-import { needsUpgrade, type Row, type Session } from "./session.js";
+import type { Row, Session } from "./session.js";
 import { LONGEST_TIMER_MS, type Settings } from "./settings.js";
 
 const VERSION = "ts 0.8.0";
@@ -143,23 +142,14 @@ export class Calls {
     const snoozes = attempts.flatMap(({ outcomes: [next] }) => (next?.kind === "snoozed" ? [next] : []));
     const delays = snoozes.map(({ delayMs }) => `${Math.ceil(delayMs) / 1000} seconds`);
     const send = (reasons: string[]) => this.session.query(SNOOZE, [...claimsOf(attempts), delays, reasons]);
-    try {
-      const rows = await send(snoozes.map(({ reason }) => reason)).catch((error: unknown) => {
-        if (!codeOf(error).startsWith("22")) throw error;
-        // The database's encoding lacks a character of a reason.
-        return send(snoozes.map(({ reason }) => reason.replace(/\P{ASCII}/gu, "?")));
-      });
-      for (const [index, attempt] of attempts.entries()) {
-        const [stale, deadReason = null] = rows[index] ?? [];
-        this.observer.ended(attempt, { stale: stale === "t", deadReason });
-      }
-    } catch (error) {
-      const advice = needsUpgrade(error);
-      if (!advice) throw error;
-      for (const [index, { outcomes }] of attempts.entries()) {
-        outcomes[0] = failed(new TransientError(advice.message, { retryAfterMs: snoozes[index]?.delayMs }));
-      }
-      await this.exchange(attempts, 0);
+    const rows = await send(snoozes.map(({ reason }) => reason)).catch((error: unknown) => {
+      if (!codeOf(error).startsWith("22")) throw error;
+      // The database's encoding lacks a character of a reason.
+      return send(snoozes.map(({ reason }) => reason.replace(/\P{ASCII}/gu, "?")));
+    });
+    for (const [index, attempt] of attempts.entries()) {
+      const [stale, deadReason = null] = rows[index] ?? [];
+      this.observer.ended(attempt, { stale: stale === "t", deadReason });
     }
   }
 

@@ -10,7 +10,7 @@ import type { Policies } from "./policy.js";
 import { renew, Renewer } from "./renewer.js";
 import { Schedule } from "./schedule.js";
 import { SessionPool } from "./session-pool.js";
-import { needsUpgrade, Session, summary } from "./session.js";
+import { INSUFFICIENT_PRIVILEGE, Session, summary } from "./session.js";
 import type { Settings } from "./settings.js";
 import { keepStragglers } from "./stragglers.js";
 
@@ -226,14 +226,11 @@ export class Exchanger {
       await this.#calls.declare(new Map(due));
     } catch (error) {
       if (!this.#session.isConnected()) throw error;
-      // Without a policy, a worker needs neither the function nor the right to call it.
-      if (due.some(([, all]) => Object.values(all).some((policy) => Object.keys(policy).length > 0))) {
-        const advice = needsUpgrade(error, "the policies of handlers need a newer schema");
-        if (!this.#hasStarted) this.#refusal = codeOf(error) === "RD002" ? (error as Error) : advice;
-        // Only claims have to wait for the policies.
-        await this.#exchange(0);
-        throw advice ?? error;
-      }
+      const isWrong = ["RD002", INSUFFICIENT_PRIVILEGE].includes(codeOf(error));
+      if (!this.#hasStarted && isWrong) this.#refusal = error as Error;
+      // Only claims have to wait for the policies.
+      await this.#exchange(0);
+      throw error;
     }
     for (const [queue] of due) this.#declared.add(queue);
     this.#hasStarted = true;

@@ -4,6 +4,9 @@ import { causes } from "../failure.js";
 import { now } from "./alarm.js";
 import type { Settings } from "./settings.js";
 
+/** The SQLSTATE that a role without the capability gets. */
+export const INSUFFICIENT_PRIVILEGE = "42501";
+
 /** The columns of a row, as PostgreSQL prints them. */
 export type Row = (string | null)[];
 
@@ -60,6 +63,9 @@ export class Session {
     } catch (error) {
       // 25006 comes from a primary that has become a standby.
       if (opening || !(error instanceof pg.DatabaseError) || /^(08|57P|25006)/.test(codeOf(error))) this.#drop(client);
+      if (!opening && error instanceof pg.DatabaseError && error.code === INSUFFICIENT_PRIVILEGE) {
+        error.message += "; give this role the capability worker with rdq.grant_access";
+      }
       throw typed(error, text);
     } finally {
       this.#calls--;
@@ -133,20 +139,4 @@ export class Session {
 /** Describes an error of the database for the log, without the details, which may quote arguments. */
 export function summary(error: unknown): string {
   return `${causes(error).find(({ message }) => message)?.message ?? "unknown error"} (${codeOf(error) || "no code"})`;
-}
-
-/**
- * Returns an error that says what to do, if the schema or the role's grants lack a function. `need` says who needs it.
- * It has no cause, because the history would show that one's message.
- */
-export function needsUpgrade(
-  error: unknown,
-  need = "checkpoints and snoozes need revision 30 of the schema",
-): Error | undefined {
-  const code = codeOf(error);
-  if (code !== "42883" && code !== "42501") return undefined;
-  const advice =
-    `${need}, and a grant of their functions: ` +
-    "run rdq-runner migrate, and give this role the capability worker with rdq.grant_access";
-  return Object.assign(new Error(`${summary(error)}; ${advice}`), { code });
 }

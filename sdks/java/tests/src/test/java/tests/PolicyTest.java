@@ -213,35 +213,18 @@ class PolicyTest extends DatabaseTest {
   }
 
   @Test
-  void onAnOlderSchemaOnlyAWorkerWithAPolicyAsksToMigrate() throws InterruptedException {
-    db.execute("alter function rdq.declare_policies rename to absent");
-    try {
-      worksOnlyWithoutAPolicy(worker());
-    } finally {
-      db.execute("alter function rdq.absent rename to declare_policies");
-    }
-  }
-
-  @Test
-  void withOldGrantsOnlyAWorkerWithAPolicyAsksToMigrate() throws InterruptedException {
+  void aWorkerThatMayNotDeclareDoesNotStartAndSaysWhatToDo() {
     db.execute("""
         create role %1$s; select rdq.grant_access('%1$s', 'worker');
         revoke all on function rdq.declare_policies from %1$s""".formatted(queue));
-    var older = direct(queue);
-    older.setOptions("-c role=" + queue);
+    var restricted = direct(queue);
+    restricted.setOptions("-c role=" + queue);
     try {
-      worksOnlyWithoutAPolicy(worker().connections(older));
+      var refusal = assertThrows(RdqException.class, worker().connections(restricted).handle(raw, FAIL).build()::start);
+      assertTrue(refusal.getMessage().contains("rdq.grant_access"), refusal.getMessage());
     } finally {
       db.execute("select rdq.revoke_access('%1$s', 'worker'); drop role %1$s".formatted(queue));
     }
-  }
-
-  private void worksOnlyWithoutAPolicy(Worker.Builder builder) throws InterruptedException {
-    UUID id = submit("raw");
-    builder.handle(raw, (task, context) -> {}).build().runUntilIdle();
-    assertEquals(List.of("SUCCEEDED"), outcomes(id));
-    var refusal = assertThrows(RdqException.class, builder.policy(raw, AT_ONCE).build()::start);
-    assertTrue(refusal.getMessage().contains("run rdq-runner migrate"), refusal.getMessage());
   }
 
   @Test

@@ -143,24 +143,29 @@ class ResumeTest extends DatabaseTest {
   }
 
   @Test
-  void withoutTheGrantsASaveAndASnoozeFailAndSayWhatToDo() throws Exception {
+  void aRefusedSaveSaysWhatToDoAndARefusedSnoozeWaitsForTheGrant() throws Exception {
     List<UUID> ids = List.of(submit(1), submit(2), submit(3));
     db.execute("""
         create role %1$s; select rdq.grant_access('%1$s', 'worker');
         revoke all on function rdq.save_checkpoint, rdq.snooze_many from %1$s""".formatted(queue));
-    var older = direct(queue);
-    older.setOptions("-c role=" + queue);
-    try {
-      worker().connections(older).handle(charge, (task, context) -> {
-        if (task.payload().order() == 1) {
-          context.saveCheckpoint(1);
-        }
-        throw snooze;
-      }).build().runUntilIdle();
+    var restricted = direct(queue);
+    restricted.setOptions("-c role=" + queue);
+    try (Worker worker = worker().connections(restricted).handle(charge, (task, context) -> {
+      if (task.payload().order() == 1) {
+        context.saveCheckpoint(1);
+      }
+      throw snooze;
+    }).build()) {
+      worker.start();
+      awaitOutcomes(ids.get(0), "FAILED");
+      assertEquals(List.of(), outcomes(ids.get(2)));
+      db.queryForList("select rdq.grant_access(?, 'worker')", queue);
+      awaitOutcomes(ids.get(1), "RELEASED");
+      awaitOutcomes(ids.get(2), "RELEASED");
     } finally {
       db.execute("select rdq.revoke_access('%1$s', 'worker'); drop role %1$s".formatted(queue));
     }
-    ids.forEach(id -> assertTrue(firstAttempt(id).message().get().contains("rdq-runner migrate")));
+    assertTrue(firstAttempt(ids.get(0)).message().get().contains("rdq.grant_access"));
     assertTrue(hoursUntilDue(ids.get(2)) >= 3);
   }
 

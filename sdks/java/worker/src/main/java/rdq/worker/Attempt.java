@@ -190,7 +190,7 @@ final class Attempt implements TaskContext {
         lose();
         throw new CancellationException("this attempt no longer holds the task");
       }
-      throw new RdqException(Calls.needsUpgrade(e).orElse(e));
+      throw new RdqException(e);
     }
   }
 

@@ -19,8 +19,6 @@ import java.util.UUID;
 import java.util.stream.Collectors;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
-import rdq.RdqException;
-import rdq.TransientException;
 import rdq.internal.Json;
 import rdq.internal.Repeats;
 import rdq.internal.Sql;
@@ -111,14 +109,9 @@ final class Calls {
     try {
       snoozeMany(group);
     } catch (SQLException e) {
-      Attempt attempt = group.get(0);
-      Optional<SQLException> advice = needsUpgrade(e);
-      if (group.size() == 1 && advice.isPresent()) {
-        attempt.replaceOutcome(Outcome.Failed.by(new TransientException(advice.get().getMessage()).retryAfter(first.delay())));
-        report(group, attempt.outcome());
-      } else if (group.size() == 1 && String.valueOf(e.getSQLState()).startsWith("22")) {
+      if (group.size() == 1 && String.valueOf(e.getSQLState()).startsWith("22")) {
         // The database's encoding lacks a character of the reason.
-        attempt.replaceOutcome(new Outcome.Snoozed(first.reason().replaceAll("\\P{ASCII}", "?"), first.delay()));
+        group.get(0).replaceOutcome(new Outcome.Snoozed(first.reason().replaceAll("\\P{ASCII}", "?"), first.delay()));
         snoozeMany(group);
       } else {
         throw e;
@@ -135,19 +128,6 @@ final class Calls {
         snoozes.stream().map(each -> String.format(Locale.ROOT, "%f seconds", Sql.seconds(each.delay()))).toArray(String[]::new),
         snoozes.stream().map(Outcome.Snoozed::reason).toArray(String[]::new)).iterator();
     group.forEach(attempt -> observer.ended(attempt, verdicts.next()));
-  }
-
-  /**
-   * Returns an error that says what to do, if the schema or the role's grants lack a function of checkpoints or snoozes. It
-   * has no cause, because the history would show that one's message.
-   */
-  static Optional<SQLException> needsUpgrade(SQLException error) {
-    if (!String.valueOf(error.getSQLState()).matches("42883|42501")) {
-      return Optional.empty();
-    }
-    return Optional.of(new SQLException("checkpoints and snoozes need revision 30 of the schema, and a grant of their functions:"
-        + " run rdq-runner migrate, and give this role the capability worker with rdq.grant_access ("
-        + new RdqException(error).getMessage() + ")", error.getSQLState()));
   }
 
   /** Returns the seconds until a task is due, which are negative if it is overdue, and infinite if none waits. */

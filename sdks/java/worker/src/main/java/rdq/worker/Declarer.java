@@ -12,7 +12,6 @@ import java.util.Set;
 import org.postgresql.util.PSQLWarning;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
-import rdq.RdqException;
 import rdq.internal.Json;
 
 /**
@@ -41,12 +40,10 @@ final class Declarer {
     pending = new HashSet<>(List.of(settings.queues()));
   }
 
-  /** Declares at the start, if there is a policy that could be refused. After a lock, the queues are still due. */
+  /** Declares at the start, so that a refusal ends it. After a lock, the queues are still due. */
   void check() throws SQLException {
     try {
-      if (!settings.policies().isEmpty()) {
-        declare(Set.copyOf(pending));
-      }
+      declare(Set.copyOf(pending));
     } catch (SQLException e) {
       if (!String.valueOf(e.getSQLState()).matches(LOCKED)) {
         throw e;
@@ -73,15 +70,7 @@ final class Declarer {
             .put(route.handler(), settings.policies().getOrDefault(route, Map.of()));
       }
     }
-    try {
-      session.query(Declarer::log, DECLARE, Json.write(policies));
-    } catch (SQLException e) {
-      if (!session.isConnected() || !settings.policies().isEmpty()) {
-        throw explained(e);
-      }
-      // A worker without policies has only asked, and needs neither the function nor the right.
-      LOG.debug("Cannot ask for the declared policies", e);
-    }
+    session.query(Declarer::log, DECLARE, Json.write(policies));
     pending.removeAll(queues);
   }
 
@@ -94,14 +83,5 @@ final class Declarer {
       LOG.warn("The handler {}/{} keeps the policy {}, which this code lacks. To remove it: {}", (Object[]) lacking);
     }
     return null;
-  }
-
-  private static SQLException explained(SQLException error) {
-    if (!String.valueOf(error.getSQLState()).matches("42883|42501")) {
-      return error;
-    }
-    return new SQLException("the policy of a handler needs a newer schema, and a grant of its function: run rdq-runner migrate,"
-        + " or call Rdq.migrate, and give this role the capability worker with rdq.grant_access ("
-        + new RdqException(error).getMessage() + ")", error.getSQLState(), error);
   }
 }

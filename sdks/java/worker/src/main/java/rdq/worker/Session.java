@@ -22,6 +22,7 @@ import rdq.internal.Sql;
  */
 final class Session implements AutoCloseable {
   private static final Logger LOG = LoggerFactory.getLogger(Worker.class);
+  private static final String INSUFFICIENT_PRIVILEGE = "42501";
 
   private final DataSource dataSource;
   private Borrowed borrowed;
@@ -71,6 +72,10 @@ final class Session implements AutoCloseable {
           || borrowed.connection().isClosed())) {
         Sql.discard(borrowed.connection());
         close();
+      } else if (!opening && INSUFFICIENT_PRIVILEGE.equals(e.getSQLState())) {
+        // It has no cause, because the history of a task would show that one's message.
+        throw new SQLException(new RdqException(e).getMessage() + "; give this role the capability worker with rdq.grant_access",
+            INSUFFICIENT_PRIVILEGE);
       }
       throw e;
     }
