@@ -19,7 +19,7 @@ from rdq_admin.cli.exits import Exit
 from rdq_admin.cli.program import main
 from rdq_runner import Ambiguous, Handlers, Runner, Task
 from tests.admin.cli import conftest as cli
-from tests.admin.cli.operate.test_canary import fail_again
+from tests.admin.cli.operate.test_failing_redrives import fail_again
 from tests.conftest import Connect, Connection
 from tests.support import night_page
 from tests.support.command_tree import EVERYTHING, parse
