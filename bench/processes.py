@@ -88,8 +88,7 @@ def compile_runner(root: Path) -> None:
     Python may be told to write none. Each start would then compile, which takes time and memory.
     """
     for folder in (root / "rdq_runner", root / "extras/rdq_admin"):
-        if folder.is_dir():  # up to 0.5.0, the command line is in the first
-            compileall.compile_dir(folder, quiet=1)
+        compileall.compile_dir(folder, quiet=1)
 
 
 def _end(process: subprocess.Popen[bytes]) -> None:

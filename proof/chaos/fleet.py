@@ -15,7 +15,6 @@ from tools import history
 
 ROOT: Final = Path(__file__).parents[2]
 SOURCES: Final = Path(__file__).with_name("workers")
-RELEASE: Final = "da8fc4f"
 QUICK_JVM: Final = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
 QUICK_SLOTS: Final = 8
 Command = Sequence[str | Path]
@@ -32,7 +31,7 @@ def build(folder: Path) -> dict[str, tuple[Command, Path]]:
     """Return for each kind of worker its command and the folder to run it in."""
     released, java, node = folder / "released", folder / "java", folder / "typescript"
     released.mkdir(parents=True)
-    history.unpack(RELEASE, released, *history.PRODUCT)
+    history.unpack(history.LAST_RELEASE, released, *history.PRODUCT)
     (released / "proof").symlink_to(ROOT / "proof")
 
     execute("go", "build", "-o", folder / "checker", cwd=ROOT / "proof/checker")

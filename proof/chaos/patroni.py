@@ -39,11 +39,10 @@ _PROMOTION: Final = re.compile(r"^([\d.]+) LOG:  selected new timeline ID", re.M
 _STREAMING: Final = (
     "select array_agg(application_name) from pg_stat_replication where state = 'streaming'"
 )
-# A cancelled commit is visible at once, and the repeated submit finds it. 0.2.0 would confirm it.
+# A cancelled commit is visible at once, and the repeated submit finds it.
 _CANCEL_SUBMITS: Final = """
     select count(pg_cancel_backend(pid)) from pg_stat_activity
     where wait_event = 'SyncRep' and query ~ 'rdq[.](submit|hand_over)'
-      and to_regproc('rdq._await_standby') is not null
 """
 
 

@@ -56,7 +56,6 @@ _SOME_LIVE: Final = f"""
     (select task_id::text from rdq.lease order by claim_token limit 1)
     union all (select task_id::text from rdq.due where queue <> '{DEATHS}' limit 1)"""
 _BACKLOG: Final = f"select queue, count(*) from rdq.due where queue <> '{DEATHS}' group by queue"
-_HAS_RUNS: Final = "select where to_regproc('rdq.start_run') is not null"
 _START: Final = "select run_id, matched, done from rdq.start_run(%s, %s, %s, %s::uuid[])"
 _LETTERS: Final = "select task_id::text from rdq.dead where queue = %s limit %s"
 _PAUSE: Final = "select rdq.pause_run(run_id) from rdq.runs where state = 'RUNNING' limit 1"
@@ -134,11 +133,6 @@ class Workload:
     def _act_on_many(self, client: Client, random: Random) -> None:
         # Seldom those that recover, or no letter would be left to them.
         queue = random.choice([*SHARES] * 3 + [*RECOVERING])
-        has_runs = client.call(_HAS_RUNS).rows
-        if has_runs == []:  # this one has to finish after the upgrade
-            self._sent(queue, client.call("select from rdq.redrive_where(%s)", queue))
-        if not has_runs:
-            return
         client.call(random.choice([_PAUSE, _RESUME]))
         # An archived task stays DEAD, so the history needs to know only what recovery must leave.
         if queue not in RECOVERING:
