@@ -11,7 +11,6 @@ import pytest
 import rdq_runner
 from rdq_runner.producers import submit as producers
 from rdq_runner.tasks.batches import stacks_once
-from tests.runner.schema.releases import SIXTH, Release
 from tests.support.stacks import RECORDED, awkward, hand_over, submit_text, tasks_with
 
 
@@ -128,13 +127,3 @@ def test_a_batch_that_names_too_much_is_refused_whole(db):
         recorded(db, hand_over, given)
     assert raised.value.sqlstate == "RD002"
     assert db.execute("select from rdq.task").fetchall() == []
-
-
-def test_an_older_schema_refuses_a_named_stack_and_stores_nothing(bare, tmp_path):
-    Release.unpack(SIXTH, tmp_path).run(bare, "migrate")
-    given = [{"message": f"no {n}", "stack": f"E: no {n}"} for n in range(2)]
-    with psycopg.connect(bare, autocommit=True) as db:
-        db.execute("select rdq.create_queue('q')")
-        with pytest.raises(psycopg.Error, match=r"tasks\[1\]: error is not an object: array"):
-            rdq_runner.submit_many(db, "q", tasks_with(given))
-        assert db.execute("select from rdq.task").fetchall() == []

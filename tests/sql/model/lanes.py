@@ -8,7 +8,7 @@ from hypothesis.stateful import initialize, invariant, rule
 from psycopg.types.json import Jsonb
 
 from tests.sql.model.model import BURST, DAY, Window
-from tests.sql.model.operators import Operators
+from tests.sql.model.operators import ALL, START, Operators, selection
 from tests.sql.model.producers import QUEUE, Producers
 from tests.sql.model.resuming import Resuming
 from tests.sql.model.world import MINUTE, PICK, QUEUES
@@ -110,14 +110,16 @@ class Lanes(Producers, Resuming, Operators):
             assert refusal == ("RD004" if task else "RD003")
 
     @rule(queue=QUEUE, lane=LANE, out_of_order=st.booleans())
-    def redrive_lane(self, queue: str, lane: str, out_of_order: bool) -> None:
-        call = ("select rdq.redrive_lane(%s, %s, out_of_order => %s)", queue, lane, out_of_order)
-        settings = self.model.queues[queue]
-        if settings.strict and not settings.waits_for_dead and not out_of_order:
-            assert self.database.refusal(*call) == "RD004"
-            return
+    def redrive_a_lane(self, queue: str, lane: str, out_of_order: bool) -> None:
         dead = [task for task in self.model.in_lane(queue, lane) if task.status == "DEAD"]
         dead = [task for task in dead if task.dead_reason != "CANCELLED"]
         letters = [t for t in dead if out_of_order or not self.model.out_of_order(t, queue)]
-        [(sent,)], now = self.database.timed(*call)
-        assert sent == len(self.send_back(letters, queue, now))
+        options = Jsonb({"slow_start": False, "out_of_order": out_of_order})
+        request = ("redrive", selection(queue=queue, lane=lane, states="dead"), options, ALL)
+        if dead and not letters:
+            assert self.database.refusal(START, *request) == "RD004"
+            return
+        [row], now = self.database.timed(START, *request)
+        passed = len(dead) - len(letters)
+        assert row[-1] == ({"out_of_order": passed} if passed else {})
+        self.check_redrive(row, letters, queue, now, 0 if self.model.queues[queue].paused else None)

@@ -7,6 +7,7 @@ from uuid import UUID
 
 from hypothesis import strategies as st
 from hypothesis.stateful import rule
+from psycopg.types.json import Jsonb
 
 from tests.sql.model.model import DAY, Task, Window
 from tests.sql.model.world import MINUTE, PICK, QUEUES, World
@@ -28,13 +29,22 @@ REDRIVE = """
 select * from rdq.redrive(%s, give_up_at => %s, to_queue => %s, to_handler => %s,
   out_of_order => %s)
 """
-REDRIVE_WHERE = """
-select matched, sent, skipped
-from rdq.redrive_where(%s, dead_reason => %s, canary => %s, dry_run => %s, to_queue => %s,
-  out_of_order => %s)
+PREVIEW = "select matched, left_out from rdq.preview_run(%s, %s, %s)"
+START = (
+    "select run_id, state, matched, done, left_out from rdq.start_run(%s, %s, %s, max_tasks => %s)"
+)
+YET_TO_BE_SENT = """
+select p.task_id from rdq.run r, rdq._pending(r.run_id) p
+where r.verb = 'redrive' and r.finished_at is null
 """
-CANCEL_WHERE = "select * from rdq.cancel_where(%s, status => %s, max_tasks => %s, dry_run => %s)"
-PURGE_WHERE = "select * from rdq.purge_where(%s, dead_reason => %s, max_tasks => %s, dry_run => %s)"
+STATES = {None: None, "PENDING": ["waiting", "retrying"], "IN_FLIGHT": ["running"]}
+SLOW_START = 10
+"""How many tasks a redrive sends at first."""
+ALL = 1000
+
+
+def selection(**conditions: object) -> Jsonb:
+    return Jsonb({key: value for key, value in conditions.items() if value is not None})
 
 
 class Operators(World):
@@ -62,20 +72,32 @@ class Operators(World):
         limit=st.sampled_from([1, 2, 100]),
         dry_run=st.sampled_from([False, False, True]),
     )
-    def cancel_where(self, queue: str, status: str | None, limit: int, dry_run: bool) -> None:
+    def cancel_by_filter(self, queue: str, status: str | None, limit: int, dry_run: bool) -> None:
         matching = [
             task
             for task in self.model.tasks.values()
             if task.live and task.queue == queue and status in (None, task.status)
         ]
-        [counts], now = self.database.timed(CANCEL_WHERE, queue, status, limit, dry_run)
+        request = ("cancel", selection(queue=queue, states=STATES[status]), Jsonb({}))
+        if dry_run:
+            assert self.database.rows(PREVIEW, *request) == [(len(matching), {})]
+            return
+        counts, now = self.first_step(*request, limit)
         seen = self.database.seen()
         # Which of them go first is not promised.
         cancelled = [task for task in matching if seen[task.id].status == "DEAD"]
-        assert len(cancelled) == (0 if dry_run else min(limit, len(matching)))
-        assert counts == (len(cancelled), len(matching) - len(cancelled))
+        assert len(cancelled) == min(limit, len(matching))
+        assert counts == [len(matching), len(cancelled), {}]
         for task in cancelled:
             self.model.cancel(task, now)
+
+    def first_step(self, *request: object) -> tuple[list[Any], Window]:
+        """Start a run, and cancel what it has left for ticks; return matched, done and left_out."""
+        [(run_id, state, *counts)], now = self.database.timed(START, *request)
+        assert (state == "DONE") == (counts[0] == counts[1])
+        if state != "DONE":
+            self.database.rows("select rdq.cancel_run(%s)", run_id)
+        return counts, now
 
     @rule(
         pick=PICK,
@@ -128,7 +150,8 @@ class Operators(World):
         queue=QUEUE,
         reason=REASON,
         dry_run=st.booleans(),
-        canary=st.sampled_from([0, 0, 1, 2]),
+        slow_start=st.sampled_from([False, False, True]),
+        limit=st.sampled_from([ALL, ALL, 1, 2]),
         purge=st.sampled_from([0, 0, 0, 1, 2]),
         to_queue=st.sampled_from([None, None, *QUEUES]),
     )
@@ -137,54 +160,68 @@ class Operators(World):
         queue: str,
         reason: str | None,
         dry_run: bool,
-        canary: int,
+        slow_start: bool,
+        limit: int,
         purge: int,
         to_queue: str | None,
     ) -> None:
         dead = self.model.with_status("DEAD", [queue])
         matching = [task for task in dead if reason in (None, task.dead_reason)]
         if purge:
-            self.purge_where(matching, queue, reason, purge, dry_run)
+            self.purge_by_filter(matching, queue, reason, purge, dry_run)
         else:
             matching = [task for task in matching if reason or task.dead_reason != "CANCELLED"]
-            self.redrive_where(matching, queue, reason, canary, dry_run, to_queue)
+            self.redrive_by_filter(matching, queue, reason, slow_start, limit, dry_run, to_queue)
 
-    def redrive_where(
+    def redrive_by_filter(
         self,
         matching: list[Task],
         queue: str,
         reason: str | None,
-        canary: int,
+        slow_start: bool,
+        limit: int,
         dry_run: bool,
         to_queue: str | None,
     ) -> None:
-        # After a canary, and for a paused queue, ticks send the rest, to where it came from.
-        later = bool(canary) or self.model.queues[queue].paused
+        # Ticks send what the first step leaves, and the model expects it where it came from.
+        paused = self.model.queues[queue].paused
+        later = slow_start or limit < ALL or paused
         to_queue = None if later or self.model.queues[to_queue or queue].paused else to_queue
         target = to_queue or queue
-        parameters = (queue, reason, canary, dry_run, to_queue)
-        if out_of_order := any(self.model.out_of_order(task, target) for task in matching):
-            assert self.database.refusal(REDRIVE_WHERE, *parameters, False) == "RD004"
-        [counts], now = self.database.timed(REDRIVE_WHERE, *parameters, out_of_order)
+        request = ("redrive", selection(queue=queue, dead_reason=reason, states="dead"))
+        options = {"slow_start": slow_start, "to_queue": to_queue}
+        call, rest = (PREVIEW, ()) if dry_run else (START, (limit,))
+        if any(self.model.out_of_order(task, target) for task in matching):
+            assert self.database.refusal(call, *request, Jsonb(options), *rest) == "RD004"
+            options["out_of_order"] = True
+        [row], now = self.database.timed(call, *request, Jsonb(options), *rest)
         if dry_run:
-            assert counts == (len(matching), 0, 0)
-            return
-        if later:
-            sent = self.send_back(self.pending(matching), queue, now)
-            assert len(sent) <= canary
-            self.model.redrives.append({t.id: t.life for t in matching if t not in sent})
-            # If no task can get a deadline there is no canary, and all are skipped at once.
-            hopeless = all(task.without_span for task in matching)
-            skipped = len(matching) if hopeless and not self.model.queues[queue].paused else 0
-            # The search for a canary also skips each letter that it meets whose key is held.
-            rest = [task for task in matching if canary and task not in sent]
-            duplicates = sum(self.model.is_duplicate(task, queue, now) for task in rest)
+            assert row == (len(matching), {})
         else:
-            sent = self.send_back(matching, target, now)
-            skipped, duplicates = len(matching) - len(sent), 0
-        assert counts[1] == len(sent)
-        assert skipped <= counts[2] <= skipped + duplicates
-        assert 0 <= counts[0] - len(matching) <= self.take_along(sent)
+            most = (SLOW_START if slow_start else limit) if later else None
+            self.check_redrive(row, matching, target, now, 0 if paused else most)
+
+    def check_redrive(
+        self, row: tuple[Any, ...], letters: list[Task], target: str, now: Window, most: int | None
+    ) -> None:
+        """Check the first step of a redrive, which sends all that it can unless there is `most`."""
+        run_id, _, matched, done, _ = row
+        [(skipped,)] = self.database.rows("select skipped from rdq.runs where run_id = %s", run_id)
+        if most is None:
+            sent = self.send_back(letters, target, now)
+            assert skipped == len(letters) - len(sent)
+        else:
+            sent = self.send_back(self.pending(letters), target, now)
+            rest = [task for task in letters if task not in sent]
+            self.model.redrives.append({task.id: task.life for task in rest})
+            assert len(sent) <= most
+            assert skipped <= sum(self.is_refused(task, now) for task in rest)
+        assert done == len(sent)
+        assert 0 <= matched - len(letters) <= self.take_along(sent)
+
+    def is_refused(self, letter: Task, now: Window) -> bool:
+        """Whether a redrive into its own queue skips a letter."""
+        return letter.without_span or self.model.is_duplicate(letter, letter.queue, now)
 
     def pending(self, tasks: list[Task]) -> list[Task]:
         seen = self.database.seen()
@@ -203,15 +240,26 @@ class Operators(World):
         assert all(task in sent or self.model.is_duplicate(task, target, now) for task in possible)
         return sent
 
-    def purge_where(
+    def purge_by_filter(
         self, matching: list[Task], queue: str, reason: str | None, limit: int, dry_run: bool
     ) -> None:
-        oldest = sorted(matching, key=lambda task: (task.ended and task.ended.low, task.id))
-        purged = [] if dry_run else oldest[:limit]
-        counts = self.database.rows(PURGE_WHERE, queue, reason, limit, dry_run)
+        request = ("purge", selection(queue=queue, dead_reason=reason), Jsonb({}))
+        spared = self.yet_to_be_sent(matching)
+        left_out = {"redriving": len(spared)} if spared else {}
+        free = [task for task in matching if task not in spared]
+        if dry_run:
+            assert self.database.rows(PREVIEW, *request) == [(len(free), left_out)]
+            return
+        purged = sorted(free, key=lambda task: (task.ended and task.ended.low, task.id))[:limit]
+        counts, _ = self.first_step(*request, limit)
         for task in purged:
             del self.model.tasks[task.id]
-        assert counts == [(len(purged), len(matching) - len(purged))]
+        assert counts == [len(free), len(purged), left_out]
+
+    def yet_to_be_sent(self, letters: list[Task]) -> list[Task]:
+        """Return those that a redrive still has before it. The model knows only which it may."""
+        pending = {task_id for (task_id,) in self.database.rows(YET_TO_BE_SENT)}
+        return [task for task in letters if task.id in pending and self.model.may_be_sent(task)]
 
     @rule(queue=QUEUE, changes=CHANGES)
     def alter_queue(self, queue: str, changes: dict[str, Any]) -> None:

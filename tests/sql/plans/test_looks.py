@@ -18,37 +18,39 @@ PAGES_FOR_THE_TABLE = 35_000
 
 LISTS = {
     "": 100,
-    "queue => 'q1'": 100,
-    "queue => 'rare'": 5,
-    "queue => 'empty'": 0,
-    "handler => 'handler-7'": 100,
-    "handler => 'rare'": 5,
-    "handler => 'none'": 0,
-    "error_class => 'TRANSIENT'": 100,
-    "error_class => 'AMBIGUOUS'": 5,
-    "error_class => 'PERMANENT'": 0,
-    "dead_reason => 'VANISHED'": 100,
-    "dead_reason => 'UNROUTABLE'": 5,
-    "dead_reason => 'CANCELLED'": 0,
-    "fingerprint => 'cafecafecafec1f3'": 100,
-    "fingerprint => 'rare'": 5,
-    "queue => 'q1', fingerprint => 'cafecafecafec1f'": 100,
-    "fingerprint => '0123456789abcdef'": 0,
-    "since => now() - interval '10 days'": 100,
-    "since => now() + interval '1 day'": 0,
-    "until => now() - interval '10 days'": 100,
-    "until => now() - interval '1 year'": 0,
-    "handler => 'handler-2', until => now() - interval '20 days'": 100,
-    "queue => 'q1', handler => 'handler-2'": 0,
-    "queue => 'q1', since => now() + interval '1 day'": 0,
-    "queue => 'q1', error_class => 'TRANSIENT', since => now() + interval '1 day'": 0,
-    "fingerprint => 'cafecafecafec1f3', since => now() + interval '1 day'": 0,
+    "'queue', 'q1'": 100,
+    "'queue', 'rare'": 5,
+    "'queue', 'empty'": 0,
+    "'handler', 'handler-7'": 100,
+    "'handler', 'rare'": 5,
+    "'handler', 'none'": 0,
+    "'error_class', 'TRANSIENT'": 100,
+    "'error_class', 'AMBIGUOUS'": 5,
+    "'error_class', 'PERMANENT'": 0,
+    "'dead_reason', 'VANISHED'": 100,
+    "'dead_reason', 'UNROUTABLE'": 5,
+    "'dead_reason', 'CANCELLED'": 0,
+    "'fingerprint', 'cafecafecafec1f3'": 100,
+    "'fingerprint', 'rare'": 5,
+    "'queue', 'q1', 'fingerprint', 'cafecafecafec1f'": 100,
+    "'fingerprint', '0123456789abcdef'": 0,
+    "'since', now() - interval '10 days'": 100,
+    "'since', now() + interval '1 day'": 0,
+    "'until', now() - interval '10 days'": 100,
+    "'until', now() - interval '1 year'": 0,
+    "'handler', 'handler-2', 'until', now() - interval '20 days'": 100,
+    "'queue', 'q1', 'handler', 'handler-2'": 0,
+    "'queue', 'q1', 'since', now() + interval '1 day'": 0,
+    "'queue', 'q1', 'error_class', 'TRANSIENT', 'since', now() + interval '1 day'": 0,
+    "'fingerprint', 'cafecafecafec1f3', 'since', now() + interval '1 day'": 0,
 }
 GLOBS = {
-    "error_type => '*Error17'": 100,
-    "error_type => 'R*e'": 5,
-    "error_type => '*none*'": 0,
+    "'error_type', '*Error17'": 100,
+    "'error_type', 'R*e'": 5,
+    "'error_type', '*none*'": 0,
 }
+CAUSE = "'fingerprint', 'cafecafecafec1f3'"
+UNTIL_YESTERDAY = "'until', now() - interval '1 day'"
 AUDITS = {
     "max_rows => 10": 10,
     "max_rows => 10, after => 100": 10,
@@ -78,7 +80,8 @@ def test_a_look_at_a_million_dead_letters_touches_a_bounded_number_of_pages(
     db = site.db
     graves.dig(db)
     db.execute(
-        "select rdq.note_cause('q1', name, resolved_in => 'v4') from rdq.dead_letter_trends('q1')"
+        "select rdq.note_cause('q1', name, resolved_in => 'v4')"
+        """ from rdq.dead_letter_trends('{"queue": "q1"}')"""
     )
     long_values_read(db)
     excess = measure(db, "with the statistics of an empty table", looks(PAGES_FOR_THE_TABLE))
@@ -103,7 +106,7 @@ def test_a_cause_that_is_too_new_for_the_statistics_is_counted_from_an_index(
     db.execute("vacuum analyze rdq.dead, rdq.audit")
     die(db, 20_000, "fedcba9876543210")
     db.execute("vacuum rdq.dead")
-    groups = "select * from rdq.dead_letter_groups(fingerprint => 'fedcba9876543210')"
+    groups = """select * from rdq.dlq_groups('{"fingerprint": "fedcba9876543210"}')"""
     assert not measure(db, "with old statistics", [Look(groups, 1, 1_000)])
 
 
@@ -115,11 +118,10 @@ def test_a_look_at_a_redrive_reads_neither_other_dead_letters_nor_later_pages(
     for count, redrive_id in ((20_000, large), (20, small), (20_000, large)):
         die(db, count, "0123456789abcdef", redrive_id)
     db.execute("select rdq.create_queue('q')")
-    given = f"'q', fingerprint => '0123', redrive_id => '{small}'"
     few = f"""'{{"queue": "q", "fingerprint": "0123", "redrive_id": "{small}"}}'"""
     # The lists have no rows, because these dead letters have no tasks.
     queries = [
-        Look(f"select * from rdq.dead_letter_groups({given})", 1, 100),
+        Look(f"select * from rdq.dlq_groups({few})", 1, 100),
         Look(f"select * from rdq.dlq_totals({few}, 'handler')", 1, 100),
         Look(f"select * from rdq.dlq_list({few})", 0, 200),
         Look(f"select * from rdq.dlq_list(jsonb_build_object('redrive_id', '{large}'), 5)", 0, 100),
@@ -152,33 +154,36 @@ def die(
 
 def looks(pages_for_a_count: int) -> list[Look]:
     """All looks; some of them must count."""
-    lists = "select * from rdq.dead_letters"
-    groups = "select * from rdq.dead_letter_groups"
-    last_of_yesterday = (
-        "select page from rdq.dead_letters(until => now() - interval '1 day', max_rows => 1)"
-    )
+
+    def lists(conditions: str) -> str:
+        return f"select * from rdq.dlq_list(jsonb_build_object({conditions}))"
+
+    def groups(conditions: str) -> str:
+        return f"select * from rdq.dlq_groups(jsonb_build_object({conditions}))"
+
+    last_of_yesterday = f"select page from rdq.dlq_list(jsonb_build_object({UNTIL_YESTERDAY}), 1)"
     trends = "select * from rdq.dead_letter_trends"
     return [
-        Look(f"{lists} limit 100", 100, PAGES_FOR_A_LIST),
-        *[Look(f"{lists}({given})", rows, PAGES_FOR_A_LIST) for given, rows in LISTS.items()],
+        Look("select * from rdq.dead_letters limit 100", 100, PAGES_FOR_A_LIST),
+        *[Look(lists(given), rows, PAGES_FOR_A_LIST) for given, rows in LISTS.items()],
         *[
-            Look(f"{lists}({given})", rows, PAGES_FOR_A_LIST + pages_for_a_count)
+            Look(lists(given), rows, PAGES_FOR_A_LIST + pages_for_a_count)
             for given, rows in GLOBS.items()
         ],
-        Look(f"{groups}()", 100, pages_for_a_count),
-        Look(f"{groups}(since => '-infinity')", 100, pages_for_a_count),
-        Look(f"{groups}(queue => 'q1')", 100, pages_for_a_count),
-        Look(f"{groups}(handler => 'rare')", 1, PAGES_FOR_A_COUNT),
-        Look("select * from rdq.dead_letter_totals('code_version')", 4, pages_for_a_count),
+        Look(groups(""), 100, pages_for_a_count),
+        Look(groups("'since', '-infinity'"), 100, pages_for_a_count),
+        Look(groups("'queue', 'q1'"), 100, pages_for_a_count),
+        Look(groups("'handler', 'rare'"), 1, PAGES_FOR_A_COUNT),
+        Look("select * from rdq.dlq_totals('{}', 'code_version')", 4, pages_for_a_count),
         Look("select rdq.full_id('01890000-0000-7000-8000-0000000f424')", 1, 200),
         # A day has 33,000, which are on so many pages of the table and its index.
-        Look(f"{groups}(since => now() - interval '1 day')", 100, 2_500),
-        Look("select * from rdq.dead_letter_timeline(max_rows => 100)", 100, 1_500),
+        Look(groups("'since', now() - interval '1 day'"), 100, 2_500),
+        Look("select * from rdq.dlq_timeline(max_rows => 100)", 100, 1_500),
         # 500 causes in each of 25 hours. Up to 120 of them are growing, the more the faster the
         # million was built, and for each of these the newest dead letter is looked up.
         Look(f"{trends}()", 100, 1_200),
         Look(f"{trends}(group_by => 'queue')", 4, 1_200),
-        Look(f"{trends}(fingerprint => 'cafecafecafec1f3', group_by => 'code_version')", 1, 150),
+        Look(f"{trends}(jsonb_build_object({CAUSE}), group_by => 'code_version')", 1, 150),
         Look("select * from rdq.cause_notes()", 100, 1_200),
         Look("select * from rdq.code_versions('q1', 'handler-1')", 1, 9_000),
         Look("select * from rdq.code_versions('rare', since => '-infinity')", 1, 100),
@@ -198,16 +203,19 @@ def looks(pages_for_a_count: int) -> list[Look]:
 
 def bulk_acts() -> list[Look]:
     """Acts on ten picked dead letters, and the step of a purge of 2,000."""
-    page = "rdq.dead_letters('q1', until => now() - interval '1 day', max_rows => 10)"
-    picked = f"'q1', task_ids => array(select task_id from {page})"
-    old = "fingerprint => 'cafecafecafec1f3', until => now() - interval '1 day'"
+    page = f"rdq.dlq_list(jsonb_build_object('queue', 'q1', {UNTIL_YESTERDAY}), 10)"
+    picked = f"""'{{"queue": "q1"}}', task_ids => array(select task_id from {page})"""
+    old = f"jsonb_build_object({CAUSE}, {UNTIL_YESTERDAY})"
+    at_once, seen = """'{"slow_start": false}'""", """'{"seen_count": 10}'"""
     return [
-        Look(f"select rdq.redrive_where({picked}, dry_run => true)", 1, PAGES_FOR_A_LIST),
-        Look(f"select rdq.redrive_where({picked})", 1, PAGES_FOR_A_LIST),
-        Look(f"select rdq.redrive_where({picked}, canary => 2)", 1, PAGES_FOR_A_LIST),
-        Look(f"select rdq.purge_where({picked}, expected => 10)", 1, PAGES_FOR_A_LIST),
+        Look(f"select rdq.preview_run('redrive', {picked})", 1, PAGES_FOR_A_LIST),
+        Look(
+            f"select rdq.start_run('redrive', {picked}, options => {at_once})", 1, PAGES_FOR_A_LIST
+        ),
+        Look(f"select rdq.start_run('redrive', {picked})", 1, PAGES_FOR_A_LIST),
+        Look(f"select rdq.start_run('purge', {picked}, options => {seen})", 1, PAGES_FOR_A_LIST),
         # Its first step weighs and deletes 1,000.
-        Look(f"select rdq.start_purge({old})", 1, 40_000),
+        Look(f"select rdq.start_run('purge', {old})", 1, 40_000),
         Look("select from rdq.tick(10) where purged = 10", 1, PAGES_FOR_A_LIST),
     ]
 

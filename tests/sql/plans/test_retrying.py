@@ -23,7 +23,6 @@ PAGES = {
     "select * from rdq.queue_overview()": 20_000,
     "select * from rdq.snooze_stats()": 10_000,
     "select * from rdq.doctor()": 20_000,
-    """select * from rdq.retry_now_batch('{"queue": "q"}')""": 100_000,
 }
 
 # One partner is down. Beside it, 30 tasks of another lane and 2 of another queue have other causes.

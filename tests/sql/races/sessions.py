@@ -262,6 +262,12 @@ class Session:
         query = "select done from rdq.start_run(%s, %s, max_tasks => %s)"
         return int(self.value(query, verb, Jsonb({"queue": "q", **conditions}), max_tasks))
 
+    def take_some(self, verb: str, max_tasks: int, **conditions: object) -> None:
+        """Start a run in the queue, and cancel what its first step has left."""
+        query = """select rdq.cancel_run(run_id)
+            from rdq.start_run(%s, jsonb_strip_nulls(%s), max_tasks => %s) where state <> 'DONE'"""
+        self.execute(query, verb, Jsonb({"queue": "q", **conditions}), max_tasks)
+
     def redrive_all(self, handler: str | None = None, **conditions: object) -> tuple[int, int]:
         """Redrive the dead letters of the queue, or of one handler: how many were sent, skipped."""
         query = """select run_id, done from rdq.start_run(

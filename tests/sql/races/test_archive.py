@@ -113,10 +113,14 @@ def test_every_task_is_accounted_for_when_all_act_at_once(open_session: OpenSess
     def repeat(session: Session, query: str) -> int:
         return sum(session.value(query) for _ in range(20))
 
+    def step(verb: str, max_tasks: int) -> str:
+        start = f"rdq.start_run('{verb}', '{QUEUE}', max_tasks => {max_tasks})"
+        return f"select done from {start}"
+
     queries = [
-        f"""select archived from rdq.dlq_archive('{QUEUE}', '{{"max_tasks": 9}}')""",
-        f"""select restored from rdq.dlq_restore('{QUEUE}', '{{"max_tasks": 5}}')""",
-        "select purged from rdq.purge_where('q', max_tasks => 3)",
+        step("archive", 9),
+        step("restore", 5),
+        step("purge", 3),
         "select count(*)"
         " from rdq._redrive_letters(array(select task_id from rdq.dead limit 3), null)"
         " where skipped is null",

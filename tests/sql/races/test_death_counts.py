@@ -4,7 +4,7 @@ import psycopg
 
 from tests.sql.races.sessions import Session, refused
 
-COUNTED = "select sum(count) from rdq.dead_letter_trends('q')"
+COUNTED = """select sum(count) from rdq.dead_letter_trends('{"queue": "q"}')"""
 NOTE = "select rdq.note_cause('q', rdq.fingerprint('h', 'E', null), %s, note => %s)"
 
 

@@ -70,9 +70,9 @@ def test_a_bulk_redrive_passes_over_what_is_locked_and_sends_it_later(
             assert second.redrive_all() == (4, 0)
         with at_once():
             assert second.tick() == (0, 0, 0, 0)
-        assert second.rows("select state, sent, locked from rdq.redrives") == [("RUNNING", 4, 1)]
+        assert second.progress() == [("RUNNING", 4, 0, 1)]
     assert second.tick() == (0, 0, 1, 0)
-    assert second.rows("select state, sent, locked from rdq.redrives") == [("DONE", 5, 0)]
+    assert second.progress() == [("DONE", 5, 0, 0)]
     assert second.rows("select life, count(*) from rdq.due group by life") == [(1, 5)]
     assert second.value("select count(*) from rdq.redriven") == 5
 
@@ -80,19 +80,20 @@ def test_a_bulk_redrive_passes_over_what_is_locked_and_sends_it_later(
 def test_a_first_task_that_is_locked_is_replaced_and_sent_last(
     first: Session, second: Session
 ) -> None:
-    task_ids = dead_letters(first, 3)
-    query = "select sent from rdq.redrive_where('q', canary => 1)"
-    newest = first.value("select task_id from rdq.dead order by dead_at desc, task_id desc limit 1")
-    with held(first, "dead", newest):
+    task_ids = dead_letters(first, 12)
+    with first.transaction():
+        assert first.rows(START, "redrive") == [(12, 10)]
+        among_first = first.value("select task_id from rdq.due order by task_id limit 1")
+        raise Rollback
+    with held(first, "dead", among_first):
         with at_once():
-            assert second.value(query) == 1
+            assert second.rows(START, "redrive") == [(12, 10)]
         assert second.tick()[2] == 0
-    assert second.status(newest) == "DEAD"
-    assert second.complete(second.claim_one())
+    assert second.status(among_first) == "DEAD"
+    second.report(second.claim(10))
     assert second.tick()[2] == 2
-    shown = "select state, matched, sent, skipped, locked from rdq.redrives"
-    assert second.rows(shown) == [("DONE", 3, 3, 0, 0)]
-    assert sorted(map(str, statuses(second, task_ids))) == ["PENDING", "PENDING", "SUCCEEDED"]
+    assert second.progress() == [("DONE", 12, 0, 0)]
+    assert sorted(map(str, statuses(second, task_ids))) == ["PENDING"] * 2 + ["SUCCEEDED"] * 10
 
 
 def test_a_bulk_purge_passes_over_what_is_locked_and_deletes_it_later(
@@ -193,7 +194,7 @@ def test_a_redrive_is_stopped_at_once_while_a_purge_of_its_next_dead_letter_is_o
         raise Rollback
     assert second.tick()[2] == 0
     assert second.status(upcoming) == "DEAD"
-    assert second.value("select locked from rdq.redrives") == 0
+    assert [locked for *_, locked in second.progress()] == [0]
 
 
 def test_a_queue_is_paused_beside_a_producer_that_is_idle(first: Session, second: Session) -> None:

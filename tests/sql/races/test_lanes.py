@@ -6,7 +6,6 @@ import pytest
 from psycopg import Rollback
 from psycopg.errors import SerializationFailure
 
-from tests.sql.races import batches
 from tests.sql.races.conftest import OpenSession
 from tests.sql.races.sessions import Claim, Session, refused
 from tests.sql.races.test_idle import at_once
@@ -345,28 +344,17 @@ def test_a_redrive_that_has_waited_for_a_skip_is_refused(first: Session, second:
     assert first.status(head) == "DEAD"
 
 
-def test_a_redrive_of_a_lane_includes_what_a_claim_is_parking(
-    first: Session, second: Session
-) -> None:
-    first.alter(lane_order="strict", lane_on_dead="park")
-    tasks = submit(first, 3)
-    first.fail(first.claim_one(), "PERMANENT")
-    with first.transaction():
-        assert first.claim() == []
-        redriving = second.start(batches.redrive_lane, second, "a")
-        redriving.wait_until_blocked_by(first)
-    assert redriving.result() == 3
-    assert ids(claim_all(first)) == tasks[:1]
-
-
+@pytest.mark.parametrize("selection", ['{"queue": "q"}', '{"queue": "q", "lane": "a"}'])
 @pytest.mark.parametrize("claim_is_first", [True, False])
-def test_tasks_follow_a_head_that_a_run_and_a_parking_claim_race_for(first, second, claim_is_first):
+def test_tasks_follow_a_head_that_a_run_and_a_parking_claim_race_for(
+    first: Session, second: Session, claim_is_first: bool, selection: str
+) -> None:
     first.alter(lane_order="strict", lane_on_dead="park")
     tasks = submit(first, 3)
     first.fail(first.claim_one(), "PERMANENT")
     calls = [
         "select rdq.claim('{q}', 'w')",
-        """select rdq.start_run('redrive', '{"queue": "q"}')""",
+        f"select rdq.start_run('redrive', '{selection}')",
     ]
     with first.transaction():
         first.execute(calls[not claim_is_first])

@@ -14,7 +14,6 @@ from psycopg import Rollback
 from psycopg.errors import SerializationFailure
 from psycopg.types.json import Jsonb
 
-from tests.sql.races import batches
 from tests.sql.races.conftest import OpenSession
 from tests.sql.races.sessions import Session
 from tests.sql.races.test_load import suppress_refusals
@@ -78,7 +77,7 @@ def test_limits_and_order_hold_and_all_tasks_end_whatever_happens_at_once(
 
     def is_drained() -> bool:
         for lane in LANES:
-            batches.redrive_lane(first, lane)
+            first.redrive_all(lane=lane)
         while claims := first.claim(100):
             first.report(claims)
         return not first.rows("select from rdq.tasks where status <> 'SUCCEEDED'")
@@ -142,16 +141,16 @@ def operate(session: Session, random: Random) -> None:
                 lane_on_dead=random.choice(["block", "park"]),
             )
         case 3:
-            batches.cancel_where(session, 1)
+            session.take_some("cancel", 1)
         case 4:
-            batches.purge_where(session, 1)
+            session.take_some("purge", 1)
         case 5:
             session.redrive_all()
         case 6:
             look(session)
             session.tick()
         case 7 | 8:
-            batches.redrive_lane(session, lane)
+            session.redrive_all(lane=lane)
         case _:
             session.execute("select rdq.resume_lane('q', %s)", lane)
 

@@ -14,7 +14,6 @@ from uuid import UUID
 import psycopg
 import pytest
 
-from tests.sql.races import batches
 from tests.sql.races.conftest import OpenSession
 from tests.sql.races.sessions import Claim, Session
 from tests.support.waiting import PATIENT_FUNCTIONS
@@ -68,7 +67,7 @@ def test_everything_at_once_neither_deadlocks_nor_fails_nor_loses_a_ticket(
     submitted = len(set(crowd.task_ids))
     purged = first.value("""
         select coalesce(sum(affected), 0) from rdq.audit
-        where action in ('purge', 'purge_where') or action = 'withdraw' and after is null
+        where action in ('purge', 'purge_batch') or action = 'withdraw' and after is null
         """)
     assert first.value("select count(*) from rdq.task") == submitted - purged
     assert first.value("select count(*) from rdq.tasks where status is null") == 0
@@ -154,7 +153,7 @@ def cancel(session: Session, crowd: Crowd, random: Random) -> None:
 
 
 def purge(session: Session, crowd: Crowd, random: Random) -> None:
-    batches.purge_where(session, random.randint(1, 5), random.choice([None, "PERMANENT"]))
+    session.take_some("purge", random.randint(1, 5), dead_reason=random.choice([None, "PERMANENT"]))
     session.purge(crowd.some_id(random))
 
 

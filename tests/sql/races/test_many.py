@@ -15,9 +15,11 @@ def die(db, count):
 def test_a_task_that_is_being_redriven_is_skipped(db, connect, verb):
     ids, other = die(db, 3), connect(autocommit=False)
     other.execute("select rdq.redrive(%s)", [ids[0]])
-    answer = db.execute(f"select * from rdq.{verb}_many(%s)", [ids]).fetchone()
+    [(run_id,)] = db.execute("select run_id from rdq.start_run(%s, task_ids => %s)", [verb, ids])
     other.commit()
-    assert answer == (2, 1, {"changed": 1})
+    db.execute("select rdq.advance_run(%s)", [run_id])
+    status = db.execute("select state, done, skipped_why from rdq.run_status(%s)", [run_id])
+    assert status.fetchone() == ("DONE", 2, {"changed": 1})
     assert db.execute("select task_id from rdq.due").fetchall() == [(ids[0],)]
 
 

@@ -25,12 +25,9 @@ BUSY = {"RD010", "55P03", "RD004"}
 OF_ANY_QUEUE = {
     "grant_access",
     "revoke_access",
-    "pause_redrive",
-    "cancel_redrive",
-    "alter_redrive",
-    "cancel_purge",
     "pause_run",
     "cancel_run",
+    "cancel_run of a purge",
     "alter_run",
 }
 """Rights are granted one at a time, and a tick carries on whichever redrive it comes upon."""
@@ -43,6 +40,7 @@ BOUND_BY_THE_CALLER = {"withdraw"}
 """Two of one key take turns, like two updates of a row, within the caller's own lock_timeout."""
 
 SETTINGS = '{"backoff_base": 0, "jitter": 0, "lease": "1 hour", "lane_order": "strict"}'
+PACED = '{"per_second": 0.001, "slow_start": false}'
 SETUP = """
 select rdq.create_queue(%(q)s, %(settings)s::jsonb);
 select rdq.create_queue('empty-' || %(q)s);
@@ -56,9 +54,10 @@ select rdq.submit(%(q)s, 'h', 'x', error => '{"type": "E", "class": "PERMANENT"}
 from generate_series(1, 4);
 select rdq.submit(%(q)s, 'h', 'x') from generate_series(1, 8);
 select count(*) from rdq.claim(array[%(q)s], 'tester', 4);
-select rdq.redrive_where(%(q)s, per_second => 0.001);
-select rdq.pause_redrive(r.redrive_id) from rdq.redrive_where(%(q)s, per_second => 0.001) r;
-select rdq.redrive_many(
+select rdq.start_run('redrive', jsonb_build_object('queue', %(q)s::text), %(paced)s);
+select rdq.pause_run(r.run_id)
+from rdq.start_run('redrive', jsonb_build_object('queue', %(q)s::text), %(paced)s) r;
+select rdq.start_run('redrive', task_ids =>
   array[rdq.submit(%(q)s, 'h', 'x', error => '{"class": "PERMANENT"}')], payloads => '{1}');
 select rdq.submit(%(q)s, 'retrying', 'x', error => '{"type": "E"}');
 select rdq.archive(rdq.submit(%(q)s, 'h', 'x', error => '{"class": "PERMANENT"}'));
@@ -82,6 +81,7 @@ select rdq.runner_seen('old runner of ' || %(q)s, 'host', '1', 'v', array[%(q)s]
 update rdq.runner set seen_at = seen_at - interval '1 hour';
 """
 IDS = """
+with redrive as (select * from rdq.run where verb = 'redrive' and filter ->> 'queue' = %(q)s)
 select
   l.task_id as held, l.claim_token as token, gen_random_uuid() as new,
   (select t.id from rdq.token t where t.actor = %(q)s) as token_id,
@@ -91,19 +91,19 @@ select
   (select t.id from rdq.task t where t.queue = %(q)s and t.handler = 'retrying') as retrying,
   (select t.id from rdq.task t where t.queue = %(q)s and t.handler = 'loose') as loose,
   (select a.task_id from rdq.archived a where a.queue = %(q)s) as archived,
-  (select redrive_id from rdq.redrives where state = 'RUNNING' and filter ->> 'queue' = %(q)s)
-    as running,
-  (select redrive_id from rdq.redrives where filter ? 'edit' and filter ->> 'queue' = %(q)s)
-    as edited,
-  (select redrive_id from rdq.redrives where state = 'PAUSED' and filter ->> 'queue' = %(q)s)
-    as paused
+  (select run_id from redrive where state = 'RUNNING' and edit is null) as running,
+  (select run_id from redrive where edit is not null) as edited,
+  (select run_id from redrive where state = 'PAUSED') as paused
 from rdq.lease l
 where l.queue = %(q)s
 order by l.task_id
 limit 1
 """
 
+QUEUE = "jsonb_build_object('queue', %(q)s::text)"
+CAUSE = f"(select min(name) from rdq.dead_letter_trends({QUEUE}))"
 # What each public function is called with; those of each capability, and a view has no arguments.
+# Words after a name tell several calls of one function apart.
 CALLS = {
     "producer": {
         "version": "()",
@@ -169,7 +169,6 @@ CALLS = {
         "refused_queues": "(array[%(q)s, 'none'])",
         "is_edited": "(%(held)s::uuid, %(token)s::uuid)",
         "unless_locked": "(array[%(held)s::uuid], array[%(token)s::uuid])",
-        "callbacks": "(array[%(q)s])",
         "callbacks_by_protocol": "(array[%(q)s], '{grpc}')",
         "runner_seen": "('new runner of ' || %(q)s, 'host', '1', 'v', array[%(q)s])",
         "runner_gone": "('old runner of ' || %(q)s)",
@@ -182,16 +181,13 @@ CALLS = {
         "queue_stats": "",
         "recent_queue_stats": "()",
         "refresh_queue_stats": "()",
-        "dead_letters": "(%(q)s)",
-        "dead_letter_groups": "(%(q)s)",
-        "dead_letter_timeline": "(%(q)s)",
-        "dead_letter_trends": "(%(q)s)",
+        "dead_letters": "",
+        "dead_letter_trends": "(jsonb_build_object('queue', %(q)s::text))",
         "code_versions": "(%(q)s)",
         "cause_notes": "(%(q)s)",
         "awaited": "(%(held)s)",
         "origin_of": "(%(dead)s)",
         "history": "(%(dead)s)",
-        "dead_letter_totals": "('handler', %(q)s)",
         "dlq_list": "(jsonb_build_object('queue', %(q)s::text))",
         "dlq_groups": "(jsonb_build_object('queue', %(q)s::text))",
         "dlq_recent": "('{0123456789abcdef}')",
@@ -202,21 +198,14 @@ CALLS = {
         "recoveries": "()",
         "cause_kind": "(%(held)s::uuid)",
         "cause_standing": "(jsonb_build_object('queue', %(q)s::text, 'cause', repeat('0', 16)))",
-        "fix_evidence": "(jsonb_build_object('queue', %(q)s::text), 'v')",
         "cause_name": """('{"fingerprint": "0123456789abcdef"}')""",
-        "redrive_outlook": "(%(running)s)",
-        "redrive_progress": "(%(running)s)",
-        "redrive_slow_start": "(%(running)s)",
         "full_id": "(%(dead)s::text)",
         "grants": "",
         "envelope": "(%(dead)s)",
         "dlq_export": "(jsonb_build_object('queue', %(q)s::text))",
         "fingerprint": "('h', 'E', 'm')",
-        "redrive_status": "(%(running)s)",
-        "redrives": "",
         "search": "('x', %(q)s)",
         "retention_summary": "(%(q)s)",
-        "purges": "",
         "runs": "",
         "run_status": "(%(running)s)",
         "run_tasks": "(%(running)s)",
@@ -263,57 +252,48 @@ CALLS = {
     },
     "operator": {
         "redrive": "(%(dead)s, 'edited'::text)",
-        "redrive_many": "(array[%(dead)s, %(retrying)s])",
-        "archive_many": "(array[%(loose)s])",
-        "restore_many": "(array[%(archived)s])",
-        "purge_many": "(array[%(dead)s])",
-        "cancel_many": "(array[%(due)s, %(held)s])",
-        "revert_redrive": "(%(edited)s)",
         "preview_run": "('redrive', jsonb_build_object('queue', %(q)s::text))",
-        "start_run": "('cancel', jsonb_build_object('queue', %(q)s::text))",
+        "start_run": f"('cancel', {QUEUE})",
+        "start_run of a redrive": f"""('redrive', {QUEUE}, '{{"slow_start": false}}')""",
+        "start_run of a redrive as seen": f"""('redrive', {QUEUE}, '{{"seen_count": 99}}')""",
+        "start_run of a lane": f"""('redrive', {QUEUE} || '{{"lane": "blocked"}}')""",
+        "start_run of a purge": f"('purge', {QUEUE})",
+        "start_run of a purge as seen": f"""('purge', {QUEUE}, '{{"seen_count": 99}}')""",
+        "start_run of an archive": f"('archive', {QUEUE})",
+        "start_run of a restore": f"('restore', {QUEUE})",
+        "start_run of a redrive by ids": "('redrive', task_ids => array[%(dead)s, %(retrying)s])",
+        "start_run of a cancel by ids": "('cancel', task_ids => array[%(due)s, %(held)s])",
+        "start_run of a purge by ids": "('purge', task_ids => array[%(dead)s, %(archived)s])",
+        "start_run of an archive by ids": "('archive', task_ids => array[%(loose)s])",
+        "start_run of a restore by ids": "('restore', task_ids => array[%(archived)s])",
         "advance_run": "(%(running)s)",
         "pause_run": "(%(running)s)",
         "resume_run": "(%(paused)s)",
+        "resume_run as seen": "(%(paused)s, null, 'infinity')",
         "cancel_run": "(%(running)s)",
+        "cancel_run of a purge": "(md5(%(q)s)::uuid)",
         "alter_run": "(%(running)s, 5)",
         "revert_run": "(%(edited)s)",
-        "redrive_where": "(%(q)s)",
-        "pause_redrive": "(%(running)s)",
-        "resume_redrive": "(%(paused)s)",
-        "cancel_redrive": "(%(running)s)",
         "settle_task": "(md5(%(q)s)::uuid, false)",
         "cancel": "(%(due)s)",
         "retry_now": "(%(retrying)s)",
-        "retry_now_batch": "(jsonb_build_object('queue', %(q)s::text))",
         "correct_times": "(%(q)s)",
-        "cancel_where": "(%(q)s)",
         "purge": "(%(dead)s)",
-        "purge_where": "(%(q)s)",
-        "start_purge": "(%(q)s)",
-        "dlq_redrive": """(jsonb_build_object('queue', %(q)s::text), '{"seen_count": 99}')""",
-        "dlq_purge": """(jsonb_build_object('queue', %(q)s::text), '{"seen_count": 99}')""",
-        "dlq_purge_batch": "(jsonb_build_object('queue', %(q)s::text))",
         "set_checkpoint": "(%(dead)s, '1')",
         "archive": "(%(loose)s)",
         "restore": "(%(archived)s)",
-        "dlq_archive": "(jsonb_build_object('queue', %(q)s::text))",
-        "dlq_restore": "(jsonb_build_object('queue', %(q)s::text))",
         "regroup": "(%(q)s)",
-        "resume_redrive_as_seen": "(%(paused)s, null, 'infinity')",
-        "resume_queue_as_seen": "('paused-' || %(q)s, null, 'infinity')",
-        "resume_lane_as_seen": "(%(q)s, 'a', null, 'infinity')",
-        "pause_lane_as_seen": "(%(q)s, 'a', null, null, 'infinity')",
-        "cancel_purge": "(md5(%(q)s)::uuid)",
-        "alter_redrive": "(%(running)s, 5)",
         "pause_queue": "(%(q)s)",
         "resume_queue": "('paused-' || %(q)s)",
         "pause_lane": "(%(q)s, 'a')",
         "resume_lane": "(%(q)s, 'a')",
-        "note_cause": "(%(q)s, (select min(name) from rdq.dead_letter_trends(%(q)s)), 'RESOLVED')",
-        "stop_recovery": "(%(q)s, (select min(name) from rdq.dead_letter_trends(%(q)s)))",
-        "resume_recovery": "(%(q)s, (select min(name) from rdq.dead_letter_trends(%(q)s)))",
+        "resume_queue as seen": "('paused-' || %(q)s, null, 'infinity')",
+        "pause_lane as seen": "(%(q)s, 'a', null, null, 'infinity')",
+        "resume_lane as seen": "(%(q)s, 'a', null, 'infinity')",
+        "note_cause": f"(%(q)s, {CAUSE}, 'RESOLVED')",
+        "stop_recovery": f"(%(q)s, {CAUSE})",
+        "resume_recovery": f"(%(q)s, {CAUSE})",
         "skip": "(%(dead)s)",
-        "redrive_lane": "(%(q)s, 'blocked')",
     },
     "admin": {
         "create_queue": "(%(q)s)",
@@ -337,11 +317,10 @@ CALLS = {
         "end_session": "(%(secret_hash)s, now())",
         "session_has_ended": "(%(secret_hash)s, now())",
         "known_tasks": "(array[%(due)s::uuid])",
-        "known_redrive": "(%(role)s, 'request')",
     },
 }
 STATEMENTS = {
-    name: f"select * from rdq.{name}{arguments}"
+    name: f"select * from rdq.{name.split()[0]}{arguments}"
     for calls in CALLS.values()
     for name, arguments in calls.items()
 }
@@ -390,7 +369,7 @@ def queues(db: psycopg.Connection[Any], roles: Roles) -> dict[str, Ids]:
     found: dict[str, Ids] = {}
     for q in ("q", "other"):
         role = roles.grant(roles.create(f"of_{q}"), "viewer", q)
-        given = {"q": q, "role": role, "settings": SETTINGS}
+        given = {"q": q, "role": role, "settings": SETTINGS, "paced": PACED}
         cursor.execute(SETUP, given)
         row = cursor.execute(IDS, given).fetchone()
         assert row
@@ -406,7 +385,8 @@ def test_every_public_function_is_called(db: psycopg.Connection[Any]) -> None:
     ).fetchall()
     # No statement can call the trigger, which takes the locks of hand_over_many.
     # No transaction can call rdq.work; tests/sql/handlers/test_on_call.py keeps its handler open.
-    assert {name for (name,) in names} - {"submit_row", "work"} == STATEMENTS.keys()
+    called = {name.split()[0] for name in STATEMENTS}
+    assert {name for (name,) in names} - {"submit_row", "work"} == called
 
 
 @pytest.mark.timeout(900)  # every call beside every other

@@ -104,9 +104,9 @@ def test_a_start_holds_up_no_producer_no_worker_and_no_other_queue(
 @pytest.mark.parametrize(
     ("pause", "resume"),
     [
-        ("pause_queue('q', %s)", "resume_queue{0}('q', null{1})"),
-        ("pause_lane('q', 'a', %s)", "resume_lane{0}('q', 'a', null{1})"),
-        ("pause_run(r.run_id, %s)", "resume_run(r.run_id, null{1})"),
+        ("pause_queue('q', %s)", "resume_queue('q', null{})"),
+        ("pause_lane('q', 'a', %s)", "resume_lane('q', 'a', null{})"),
+        ("pause_run(r.run_id, %s)", "resume_run(r.run_id, null{})"),
     ],
 )
 def test_a_resume_does_not_end_a_pause_that_is_being_committed(
@@ -117,13 +117,13 @@ def test_a_resume_does_not_end_a_pause_that_is_being_committed(
     first.execute(pause, "a deploy")
     seen_at = second.value("select clock_timestamp()")
     with first.transaction():
-        first.execute(resume.format("", ""))
+        first.execute(resume.format(""))
         first.execute(pause, "it pays twice")
-        late = second.start(second.execute, resume.format("_as_seen", ", %s"), seen_at)
+        late = second.start(second.execute, resume.format(", %s"), seen_at)
         late.wait_until_blocked_by(first)
     with pytest.raises(psycopg.Error, match=r"since you looked, it was paused by .*pays twice"):
         late.result()
-    second.execute(resume.format("_as_seen", ", clock_timestamp()"))
+    second.execute(resume.format(", clock_timestamp()"))
 
 
 @pytest.mark.parametrize("action", ["redrive", "purge"])

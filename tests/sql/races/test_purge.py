@@ -10,7 +10,6 @@ from uuid import UUID
 import pytest
 from psycopg import Rollback
 
-from tests.sql.races import batches
 from tests.sql.races.conftest import OpenSession
 from tests.sql.races.sessions import Claim, Session, refused
 from tests.support.waiting import FULL, PATIENT_FUNCTIONS, wait_until
@@ -153,11 +152,10 @@ def test_a_bulk_purge_leaves_what_dies_while_it_waits(first: Session, second: Se
 
 def test_a_bulk_purge_passes_over_what_is_locked(first: Session, second: Session) -> None:
     locked, *_ = dead_letters(first, 5)
-    query = "select purged, remaining from rdq.purge_where('q')"
     with first.transaction():
         first.execute("select from rdq.dead where task_id = %s for update", locked)
-        assert second.rows(query) == [(4, 1)]
-    assert second.rows(query) == [(1, 0)]
+        assert (second.start_run("purge"), remaining(second)) == (4, 1)
+    assert (advance(second), remaining(second)) == (1, 0)
     assert nothing_is_left(second)
 
 
@@ -166,10 +164,10 @@ def test_a_bulk_purge_takes_later_what_one_that_was_rolled_back_had_locked(
 ) -> None:
     dead_letters(first, 5)
     with first.transaction():
-        assert batches.purge_where(first, max_tasks=3) == 3
-        assert batches.purge_where(second) == 2
+        assert first.start_run("purge", max_tasks=3) == 3
+        assert second.start_run("purge") == 2
         raise Rollback
-    assert batches.purge_where(second) == 3
+    assert advance(second) == 3
     assert purges(second) == 5
     assert nothing_is_left(second)
 
@@ -224,17 +222,18 @@ def test_a_large_purge_goes_on_in_committed_batches_and_can_be_stopped(
     first: Session, second: Session, open_session: OpenSession
 ) -> None:
     write_dead(first, ROWS)
+    first.connection.execute(PATIENT_FUNCTIONS)
     second.execute(LIMIT)
-    left = ROWS
+    left = ROWS - second.start_run("purge", BATCH)
     for _ in range(ROWS // BATCH // 2):
-        left -= batches.purge_where(second, BATCH)
+        left -= advance(second, BATCH)
         # Committed: another session sees it.
         assert first.value("select count(*) from rdq.dead") == left
 
     # Killed in the middle of a batch: that batch has done nothing.
     with first.transaction():
         first.execute("lock table rdq.task in share mode")
-        purge = second.start(batches.purge_where, second, BATCH)
+        purge = second.start(advance, second, BATCH)
         purge.wait_until_blocked_by(first)
         first.execute("select pg_terminate_backend(%s)", second.pid)
         with refused("57P01"):
@@ -243,11 +242,10 @@ def test_a_large_purge_goes_on_in_committed_batches_and_can_be_stopped(
 
     third = open_session()
     third.execute(LIMIT)
-    query = "select purged, remaining from rdq.purge_where('q', max_tasks => %s)"
     while left:
-        [(purged, remaining)] = third.rows(query, BATCH)
-        assert (purged, remaining) == (min(BATCH, left), left - min(BATCH, left))
-        left = remaining
+        purged = min(BATCH, left)
+        left -= purged
+        assert (advance(third, BATCH), remaining(third)) == (purged, left)
     assert nothing_is_left(first)
     assert purges(first) == ROWS
 
@@ -261,14 +259,14 @@ def test_a_bulk_purge_that_had_to_wait_stops_before_its_statement_times_out(
     second.execute("set statement_timeout = '12s'")
     with first.transaction():
         first.execute("select from rdq.attempt where task_id = %s for update", lowest)
-        purge = second.start(batches.purge_where, second)
+        purge = second.start(second.start_run, "purge")
         purge.wait_until_blocked_by(first)
         running = "select clock_timestamp() - query_start from pg_stat_activity where pid = %s"
         wait_until(lambda: first.value(running, second.pid) > timedelta(seconds=6))
     purged = purge.result()
     assert 0 < purged < 1200
     assert purges(second) == purged
-    assert batches.purge_where(second) == 1200 - purged
+    assert advance(second) == 1200 - purged
 
 
 def test_retention_of_a_backlog_goes_on_in_committed_batches(first: Session) -> None:
@@ -309,6 +307,15 @@ def write_dead(session: Session, count: int) -> None:
         """,
         count,
     )
+
+
+def advance(session: Session, max_tasks: int = 10_000) -> int:
+    """Do a step of the only run; return how many tasks it has handled."""
+    return int(session.value("select rdq.advance_run(run_id, %s) from rdq.runs", max_tasks))
+
+
+def remaining(session: Session) -> int:
+    return int(session.value("select s.remaining from rdq.runs r, rdq.run_status(r.run_id) s"))
 
 
 def purges(session: Session) -> int:

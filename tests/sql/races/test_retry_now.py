@@ -26,10 +26,11 @@ def retry_now(session: Session, task_id: UUID) -> None:
 
 
 def retry_all(session: Session) -> tuple[int, int]:
-    """Return how many were retried and skipped."""
-    query = """select retried, skipped from rdq.retry_now_batch('{"queue": "q"}')"""
-    [(retried, skipped)] = session.rows(query)
-    return retried, skipped
+    """Redrive the retrying tasks; return how many are due now, and how many were passed over."""
+    query = """select done, matched - done
+        from rdq.start_run('redrive', '{"queue": "q", "states": "retrying"}')"""
+    [(retried, passed)] = session.rows(query)
+    return retried, passed
 
 
 def audited(session: Session) -> int:
@@ -67,11 +68,12 @@ def test_a_retry_now_that_comes_upon_a_claim_changes_nothing(
     first.make_due()
     with first.transaction():
         claim = first.claim_one()
-        assert retry_all(second) == (0, 0)
+        assert retry_all(second) == (0, 1)
         retry = second.start(retry_now, second, task_id)
         retry.wait_until_blocked_by(first)
     with refused("RD004"):
         retry.result()
+    assert second.tick()[2] == 0
     assert first.complete(claim)
     assert audited(first) == 0
 
@@ -88,6 +90,7 @@ def test_a_retry_now_that_comes_upon_a_cancel_does_not_revive_the_task(
         retry.wait_until_blocked_by(first)
     with refused("RD004"):
         retry.result()
+    assert second.tick()[2] == 0
     assert second.status(task_id) == "DEAD"
 
 

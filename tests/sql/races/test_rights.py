@@ -27,16 +27,13 @@ LOOKS: Mapping[str, tuple[str, ...]] = {
     "queue_settings": ("select * from rdq.queue_settings",),
     "queue_stats": ("select * from rdq.queue_stats",),
     "recent_queue_stats": ("select * from rdq.recent_queue_stats()",),
-    "dead_letters": ("select * from rdq.dead_letters", "select * from rdq.dead_letters()"),
-    "dead_letter_groups": ("select * from rdq.dead_letter_groups()",),
+    "dead_letters": ("select * from rdq.dead_letters",),
     "queue_overview": ("select * from rdq.queue_overview()",),
     "queue_health": ("select * from rdq.queue_health()",),
     "snooze_stats": ("select * from rdq.snooze_stats()",),
     "running_tasks": ("select * from rdq.running_tasks",),
-    "dead_letter_timeline": ("select * from rdq.dead_letter_timeline()",),
     "dead_letter_trends": ("select * from rdq.dead_letter_trends(group_by => 'queue')",),
     "cause_notes": ("select * from rdq.cause_notes()",),
-    "dead_letter_totals": ("select * from rdq.dead_letter_totals('handler')",),
     "causes": ("select * from rdq.causes", "select * from rdq.causes()"),
     "payloads": ("select * from rdq.payloads",),
     "_hidden_by_queue": ("select rdq._hidden_by_queue()",),
@@ -45,7 +42,10 @@ LOOKS: Mapping[str, tuple[str, ...]] = {
     "dlq_export": ("select * from rdq.dlq_export()", "select rdq.dlq_export(archived => true)"),
     "dlq_groups": ("select * from rdq.dlq_groups()",),
     "dlq_recent": ("select * from rdq.dlq_recent(array[rdq.fingerprint('h', 'E', 'm')])",),
-    "dlq_totals": ("select * from rdq.dlq_totals('{}', 'lane')",),
+    "dlq_totals": (
+        "select * from rdq.dlq_totals('{}', 'lane')",
+        "select * from rdq.dlq_totals('{}', 'handler')",
+    ),
     "dlq_timeline": ("select * from rdq.dlq_timeline()",),
     "archived_groups": ("select * from rdq.archived_groups()",),
     "archived_letters": ("select * from rdq.archived_letters()",),
@@ -54,18 +54,15 @@ LOOKS: Mapping[str, tuple[str, ...]] = {
         " rdq.cause_standing(jsonb_build_object('fingerprint', rdq.fingerprint(h, 'E', 'm'))) s",
     ),
     "recoveries": ("select * from rdq.recoveries()",),
-    "fix_evidence": ("select * from rdq.fix_evidence('{}', 'v1')",),
     "cause_name": (
         "select rdq.cause_name(jsonb_build_object('fingerprint', rdq.fingerprint(h, 'E', 'm')))"
         " from unnest('{payments.eu.first,mails.first}'::text[]) h",
     ),
-    "redrives": ("select * from rdq.redrives",),
     "audit_log": ("select * from rdq.audit_log", "select * from rdq.audit_log()"),
     "search": (
         "select rdq.search(q) from unnest('{payments.eu,mails}'::text[]) q",
         "select rdq.search(q, status => 'ALL') from unnest('{payments.eu,mails}'::text[]) q",
     ),
-    "purges": ("select * from rdq.purges",),
     "runs": ("select * from rdq.runs",),
     "endpoints": ("select * from rdq.endpoints",),
     "sources": ("select * from rdq.sources",),
@@ -78,6 +75,11 @@ LOOKS: Mapping[str, tuple[str, ...]] = {
     "_doctor": ("select * from rdq._doctor(true, null)",),
 }
 """What shows many: not a word of the other team is in it."""
+
+VERBS = ("restore", "redrive", "cancel", "purge", "archive")
+_QUEUE = "jsonb_build_object('queue', %(queue)s::text)"
+_LANE = "jsonb_build_object('queue', %(queue)s::text, 'lane', %(queue)s::text)"
+_SELECTIONS = (*(f"'{verb}', {_QUEUE}" for verb in VERBS), f"'redrive', {_LANE}")
 
 ACTS: Mapping[str, tuple[tuple[str, str], ...]] = {
     "awaited": (("RD003", "select rdq.awaited(%(held)s)"),),
@@ -99,7 +101,7 @@ ACTS: Mapping[str, tuple[tuple[str, str], ...]] = {
         ("RD003", "select rdq.full_id(%(dead)s::text)"),
         ("RD003", "select rdq.full_id(%(running)s::text, 'redrive')"),
     ),
-    "dead_letters": (("RD003", "select rdq.dead_letters(redrive_id => %(running)s)"),),
+    "dlq_list": (("RD003", "select rdq.dlq_list(jsonb_build_object('redrive_id', %(running)s))"),),
     "redrive": (
         ("RD003", "select rdq.redrive(%(dead)s)"),
         ("RD003", "select rdq.redrive(%(dead)s, 'edited')"),
@@ -111,31 +113,12 @@ ACTS: Mapping[str, tuple[tuple[str, str], ...]] = {
         ("RD003", "select rdq.cancel(%(waiting)s)"),
         ("RD003", "select rdq.cancel(%(held)s)"),
     ),
-    "cancel_where": (
-        ("RD007", "select rdq.cancel_where(queue => %(queue)s, dry_run => true)"),
-        ("RD007", "select rdq.cancel_where(queue => %(queue)s)"),
-    ),
     "purge": (
         ("RD003", "select rdq.purge(%(dead)s)"),
         ("RD003", "select rdq.purge(%(done)s)"),
     ),
-    "redrive_status": (("RD003", "select * from rdq.redrive_status(%(running)s)"),),
-    "redrive_slow_start": (("RD003", "select * from rdq.redrive_slow_start(%(running)s)"),),
-    "redrive_outlook": (("RD003", "select * from rdq.redrive_outlook(%(running)s)"),),
-    "redrive_progress": (("RD003", "select * from rdq.redrive_progress(%(running)s)"),),
     "archive": (("RD003", "select rdq.archive(%(loose)s)"),),
     "restore": (("RD003", "select rdq.restore(%(archived)s)"),),
-    "pause_redrive": (("RD003", "select rdq.pause_redrive(%(running)s)"),),
-    "resume_redrive": (("RD003", "select rdq.resume_redrive(%(paused)s)"),),
-    "cancel_redrive": (("RD003", "select rdq.cancel_redrive(%(running)s)"),),
-    "redrive_where": (
-        ("RD007", "select rdq.redrive_where(queue => %(queue)s)"),
-        ("RD007", "select rdq.redrive_where(queue => %(queue)s, dry_run => true)"),
-    ),
-    "purge_where": (
-        ("RD007", "select rdq.purge_where(queue => %(queue)s)"),
-        ("RD007", "select rdq.purge_where(queue => %(queue)s, dry_run => true)"),
-    ),
     "code_versions": (("RD007", "select rdq.code_versions(%(queue)s)"),),
     "regroup": (("RD007", "select rdq.regroup(%(queue)s)"),),
     **{
@@ -155,47 +138,38 @@ ACTS: Mapping[str, tuple[tuple[str, str], ...]] = {
             " from rdq.dead_letters where queue = %(queue)s",
         ),
     ),
-    "start_purge": (("RD007", "select rdq.start_purge(%(queue)s)"),),
-    "dlq_redrive": (
-        ("RD007", "select rdq.dlq_redrive(jsonb_build_object('queue', %(queue)s::text))"),
-    ),
-    "dlq_purge": (("RD007", "select rdq.dlq_purge(jsonb_build_object('queue', %(queue)s::text))"),),
-    "dlq_purge_batch": (
-        ("RD007", "select rdq.dlq_purge_batch(jsonb_build_object('queue', %(queue)s::text))"),
-    ),
-    "resume_redrive_as_seen": (
-        ("RD003", "select rdq.resume_redrive_as_seen(%(paused)s, null, 'infinity')"),
-    ),
-    "resume_queue_as_seen": (
-        ("RD007", "select rdq.resume_queue_as_seen(%(queue)s, null, 'infinity')"),
-    ),
-    "resume_lane_as_seen": (
-        ("RD007", "select rdq.resume_lane_as_seen(%(queue)s, %(queue)s, null, 'infinity')"),
-    ),
-    "pause_lane_as_seen": (
-        ("RD007", "select rdq.pause_lane_as_seen(%(queue)s, %(queue)s, null, null, 'infinity')"),
-    ),
     **{
         name: (("RD003", f"select rdq.{name}(%(running)s)"),)
-        for name in ("run_status", "run_tasks", "advance_run", "pause_run", "cancel_run")
+        for name in ("run_status", "run_tasks", "advance_run", "pause_run")
     },
-    "resume_run": (("RD003", "select rdq.resume_run(%(paused)s)"),),
+    "cancel_run": (
+        ("RD003", "select rdq.cancel_run(%(running)s)"),
+        ("RD003", "select rdq.cancel_run(%(purge)s)"),
+    ),
+    "resume_run": (
+        ("RD003", "select rdq.resume_run(%(paused)s)"),
+        ("RD003", "select rdq.resume_run(%(paused)s, seen_at => 'infinity')"),
+    ),
     "alter_run": (("RD003", "select rdq.alter_run(%(running)s, 5)"),),
     "revert_run": (("RD003", "select rdq.revert_run(%(running)s)"),),
     **{
-        name: (
-            ("RD007", f"select rdq.{name}('purge', jsonb_build_object('queue', %(queue)s::text))"),
-        )
+        name: tuple(("RD007", f"select rdq.{name}({selection})") for selection in _SELECTIONS)
         for name in ("preview_run", "start_run")
     },
-    "cancel_purge": (("RD003", "select rdq.cancel_purge(%(purge)s)"),),
-    "alter_redrive": (("RD003", "select rdq.alter_redrive(%(running)s, 5)"),),
     "tasks": (("RD007", "select rdq.tasks(%(queue)s, 'DEAD')"),),
     "pause_queue": (("RD007", "select rdq.pause_queue(%(queue)s, 'another reason')"),),
-    "resume_queue": (("RD007", "select rdq.resume_queue(%(queue)s)"),),
-    "pause_lane": (("RD007", "select rdq.pause_lane(%(queue)s, %(queue)s)"),),
-    "resume_lane": (("RD007", "select rdq.resume_lane(%(queue)s, %(queue)s)"),),
-    "redrive_lane": (("RD007", "select rdq.redrive_lane(%(queue)s, %(queue)s)"),),
+    "resume_queue": (
+        ("RD007", "select rdq.resume_queue(%(queue)s)"),
+        ("RD007", "select rdq.resume_queue(%(queue)s, seen_at => 'infinity')"),
+    ),
+    "pause_lane": (
+        ("RD007", "select rdq.pause_lane(%(queue)s, %(queue)s)"),
+        ("RD007", "select rdq.pause_lane(%(queue)s, %(queue)s, seen_at => 'infinity')"),
+    ),
+    "resume_lane": (
+        ("RD007", "select rdq.resume_lane(%(queue)s, %(queue)s)"),
+        ("RD007", "select rdq.resume_lane(%(queue)s, %(queue)s, seen_at => 'infinity')"),
+    ),
     "correct_times": (("RD007", "select rdq.correct_times(%(queue)s)"),),
     "lane_tasks": (("RD007", "select rdq.lane_tasks(%(queue)s, %(queue)s)"),),
     "dlq_in_common": (
@@ -207,7 +181,7 @@ ACTS: Mapping[str, tuple[tuple[str, str], ...]] = {
     "retry_now": (("RD003", "select rdq.retry_now(%(waiting)s)"),),
     **{
         name: (("RD007", f"select rdq.{name}(jsonb_build_object('queue', %(queue)s::text))"),)
-        for name in ("retry_groups", "retry_list", "retry_now_batch", "dlq_archive", "dlq_restore")
+        for name in ("retry_groups", "retry_list")
     },
     "causes": (("RD007", "select rdq.causes(jsonb_build_object('queue', %(queue)s::text))"),),
     "_causes": (
@@ -227,43 +201,21 @@ ACTS: Mapping[str, tuple[tuple[str, str], ...]] = {
 }
 """What names one: done where it is the operator's own, refused so where it is the other team's."""
 
+_ALL = """'{"since": "-infinity"}'"""
+_LEFT_OUT = "(select coalesce(sum(value::bigint), 0) from jsonb_each(left_out))"
+_TAKEN = dict.fromkeys(VERBS, "done") | {"redrive": "matched"}  # which waits for the paused queue
 BULK: Mapping[str, tuple[str, str]] = {
-    "dlq_restore": (
-        """select remaining from rdq.dlq_restore('{"since": "-infinity"}', '{"dry_run": true}')""",
-        """select restored from rdq.dlq_restore('{"since": "-infinity"}')""",
-    ),
-    "redrive_where": (
-        "select matched from rdq.redrive_where(since => '-infinity', dry_run => true)",
-        "select matched from rdq.redrive_where(since => '-infinity')",
-    ),
-    "cancel_where": (
-        "select remaining from rdq.cancel_where(since => '-infinity', dry_run => true)",
-        "select cancelled from rdq.cancel_where(since => '-infinity')",
-    ),
-    "purge_where": (
-        "select remaining from rdq.purge_where(since => '-infinity', dry_run => true)",
-        "select purged from rdq.purge_where(since => '-infinity')",
-    ),
-    "start_purge": (
-        "select matched from rdq.start_purge(since => '-infinity', dry_run => true)",
-        "select purged from rdq.start_purge(since => '-infinity')",
-    ),
-    "dlq_archive": (
-        """select remaining + blocking
-        from rdq.dlq_archive('{"since": "-infinity"}', '{"dry_run": true}')""",
-        """select archived + blocking from rdq.dlq_archive('{"since": "-infinity"}')""",
-    ),
-    "start_run": (
-        """select matched from rdq.preview_run('cancel', '{"since": "-infinity"}')""",
-        """select done from rdq.start_run('cancel', '{"since": "-infinity"}')""",
-    ),
+    **{
+        verb: (
+            f"select matched + {_LEFT_OUT} from rdq.preview_run('{verb}', {_ALL})",
+            f"select {_TAKEN[verb]} + {_LEFT_OUT} from rdq.start_run('{verb}', {_ALL})",
+        )
+        for verb in VERBS
+    },
     "reclaim": ("select 1", "select count(*) from rdq.reclaim()"),
     "tick": ("select 1", "select reclaimed from rdq.tick()"),
 }
 """What takes all that it may: how many it says they are, and how many it then takes."""
-
-BY_IDS = ("redrive_many", "archive_many", "restore_many", "purge_many", "cancel_many")
-"""What counts the tasks of the other team as unknown."""
 
 HARMLESS: Mapping[str, str] = {
     "version": "select rdq.version()",
@@ -289,7 +241,6 @@ HARMLESS: Mapping[str, str] = {
     "_retry_fingerprint": "select rdq._retry_fingerprint(task_id) from rdq.tasks",
     "recovering_tasks": "select * from rdq.recovering_tasks",
     "_recover_until": "select rdq._recover_until(queue, task_id) from rdq.tasks",
-    "_word_characters": "select rdq._word_characters()",
     "_sent_at": "select rdq._sent_at(now())",
     "_sent_from": "select rdq._sent_from()",
     "_sent_span": "select rdq._sent_span()",
@@ -412,9 +363,10 @@ def client(shared_database: str, request: pytest.FixtureRequest) -> Iterator[Cli
 
 def test_whatever_an_operator_can_call_is_tested_here(place: Place) -> None:
     callable_names = place.value("select rdq._capability_names('operator')")
-    tested_apart = ("in_common", "revert_redrive", "cause_kind")
-    assert set(callable_names) == {*LOOKS, *ACTS, *HARMLESS, *BY_IDS, *tested_apart}
-    assert set(BULK) <= set(ACTS)
+    tested_apart = ("in_common", "cause_kind")
+    assert set(callable_names) == {*LOOKS, *ACTS, *HARMLESS, *tested_apart}
+    assert set(BULK) - set(VERBS) <= set(ACTS)
+    assert set(VERBS) == set(place.value("select rdq._verb_names()"))
     overloads = "select count(*) from pg_proc where oid::regprocedure::text like 'rdq.redrive(%%'"
     payloads = {query.partition("::")[2][:5] for _, query in ACTS["redrive"]}
     assert len(payloads) == place.value(overloads)
@@ -431,21 +383,21 @@ def test_an_operator_sees_its_own_and_nothing_of_others(place: Place, client: Cl
 def test_the_ids_of_others_are_unknown(place: Place, client: Client) -> None:
     before, theirs = place.stored_of(place.theirs), asdict(place.theirs)
     ids = "array[%(dead)s, %(loose)s, %(archived)s, %(waiting)s, %(held)s]"
-    for name in BY_IDS:
-        [row] = client.ask(f"select * from rdq.{name}({ids})", theirs, keep=True)
-        assert row["skipped_why"] == {"unknown": 5}
+    for verb in VERBS:
+        start = f"select matched, left_out from rdq.start_run('{verb}', task_ids => {ids})"
+        assert client.ask(start, theirs, keep=True) == [{"matched": 0, "left_out": {"unknown": 5}}]
     assert client.ask(f"select * from rdq.in_common({ids})", theirs) == []
     assert client.ask(f"select from unnest({ids}) id where rdq.cause_kind(id) > ''", theirs) == []
-    assert refusal(client, "select rdq.revert_redrive(%(running)s)", theirs)[0] == "RD003"
+    assert refusal(client, "select rdq.revert_run(%(running)s)", theirs)[0] == "RD003"
     assert place.stored_of(place.theirs) == before
 
 
 def test_what_is_counted_is_its_own(place: Place, client: Client) -> None:
     dead = place.value("select count(*) from rdq.dead where queue = 'payments.eu'")
     for counts in (
-        "select sum(count)::bigint as count from rdq.dead_letter_groups()",
-        "select sum(count)::bigint as count from rdq.dead_letter_timeline()",
-        "select sum(count)::bigint as count from rdq.dead_letter_totals('error_type')",
+        "select sum(count)::bigint as count from rdq.dlq_groups()",
+        "select sum(count)::bigint as count from rdq.dlq_timeline()",
+        "select sum(count)::bigint as count from rdq.dlq_totals('{}', 'error_type')",
         "select dead as count from rdq.queue_stats",
         "select dead as count from rdq.recent_queue_stats()",
         "select count(*) from rdq.dead_letters",
@@ -467,19 +419,13 @@ def test_a_bulk_act_takes_all_of_its_own_and_nothing_of_others(
 ) -> None:
     before = place.stored_of(place.theirs)
     place.roles.owner.execute("update rdq.lease set expires_at = now() where queue = 'payments.eu'")
-    own = {
-        "redrive_where": place.value("select count(*) from rdq.dead where queue = 'payments.eu'"),
-        "purge_where": place.value("select count(*) from rdq.dead where queue = 'payments.eu'"),
-        "cancel_where": place.value(
-            "select count(*) from rdq.tasks where queue = 'payments.eu'"
-            " and status in ('PENDING', 'IN_FLIGHT')"
-        ),
-        "dlq_restore": 1,
-        "reclaim": 1,
-        "tick": 1,
-    }
-    own["start_run"] = own["cancel_where"]
-    own["start_purge"] = own["dlq_archive"] = own["purge_where"]
+    dead = place.value("select count(*) from rdq.dead where queue = 'payments.eu'")
+    live = place.value(
+        "select count(*) from rdq.tasks where queue = 'payments.eu'"
+        " and status in ('PENDING', 'IN_FLIGHT')"
+    )
+    own = {"purge": dead, "archive": dead, "redrive": dead + 1}  # and the one that is retrying
+    own |= {"cancel": live, "restore": 1, "reclaim": 1, "tick": 1}
     for name, queries in BULK.items():
         for query in queries:
             [row] = client.ask(query, {})
@@ -552,7 +498,7 @@ def test_one_connection_serves_one_role_after_the_other(place: Place) -> None:
         for role, own, other in ((ours, "ours", "theirs"), (theirs, "theirs", "ours")):
             for local in (False, True):
                 client = Client(connection, role, local)
-                for query in LOOKS["dead_letters"] + LOOKS["tasks"]:
+                for query in LOOKS["dead_letters"] + LOOKS["dlq_list"] + LOOKS["tasks"]:
                     rows = client.ask(query, {})
                     assert place.told_of(getattr(place, own), rows)
                     assert not place.told_of(getattr(place, other), rows)
@@ -582,7 +528,7 @@ def test_a_new_role_of_the_name_that_a_session_has_taken_on_lends_it_nothing(pla
     # What the session may do is that of the old role; its setting has the old name.
     assert refusal(client, query, {})[0] == "42704"
     place.roles.grant(place.roles.create("ops"), "operator", "*")
-    for asked in (query, "select rdq.purge_where(since => '-infinity')"):
+    for asked in (query, f"select rdq.start_run('purge', {_ALL})"):
         assert refusal(client, asked, {})[0] == "RD007", asked
 
 
@@ -630,10 +576,10 @@ def furnish(owner: psycopg.Connection[Any], queue: str) -> Holdings:
         """Begin a bulk redrive that will not come to its end here."""
         for _ in range(2):
             dead(handler)
-        query = (
-            "select redrive_id from rdq.redrive_where(%s, %s, per_second => 0.001, reason => %s)"
-        )
-        return UUID(str(value(query, queue, handler, queue)))
+        selection = Jsonb({"queue": queue, "handler": handler})
+        options = Jsonb({"per_second": 0.001, "slow_start": False, "reason": queue})
+        query = "select run_id from rdq.start_run('redrive', %s, %s)"
+        return UUID(str(value(query, selection, options)))
 
     value("select rdq.create_queue(%s, %s)", queue, Jsonb({"lane_order": "strict"}))
     done = submit()
@@ -642,7 +588,7 @@ def furnish(owner: psycopg.Connection[Any], queue: str) -> Holdings:
     held = submit()
     value(f"select task_id {claim}", queue, queue)
     running, paused = redrive(f"{queue}.first"), redrive(f"{queue}.second")
-    value("select rdq.pause_redrive(%s, %s)", paused, queue)
+    value("select rdq.pause_run(%s, %s)", paused, queue)
     value(
         "select rdq.set_endpoint(%s, 'h', %s, headers => %s)",
         queue,
@@ -658,13 +604,10 @@ def furnish(owner: psycopg.Connection[Any], queue: str) -> Holdings:
     # A source would refuse the setting.
     value("insert into rdq.queue_setting values (%s, 'recover', '{}') returning 1", queue)
     value("insert into rdq.recovery_queue values (%s, now()) returning 1", queue)
-    value("select rdq.stop_recovery(%s, min(name)) from rdq.dead_letter_trends(%s)", queue, queue)
+    causes, own = "from rdq.dead_letter_trends(%s)", Jsonb({"queue": queue})
+    value(f"select rdq.stop_recovery(%s, min(name)) {causes}", queue, own)
     value("select rdq.runner_seen(%s, %s, '1', queues => array[%s])", queue, queue, queue)
-    value(
-        "select rdq.note_cause(%s, min(name), 'RESOLVED') from rdq.dead_letter_trends(%s)",
-        queue,
-        queue,
-    )
+    value(f"select rdq.note_cause(%s, min(name), 'RESOLVED') {causes}", queue, own)
     value("select rdq.pause_queue(%s, %s)", queue, queue)
     value("select rdq.pause_lane(%s, 'another')", queue)
     waiting = submit(run_at="2999-01-01", dedupe_key=queue, lane=queue, error=Jsonb({"type": "E"}))

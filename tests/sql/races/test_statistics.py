@@ -5,7 +5,6 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.sql.races import batches
 from tests.sql.races.conftest import OpenSession
 from tests.sql.races.sessions import Session
 
@@ -66,7 +65,6 @@ CASES = {
     "tick_purges_dead": Case(lambda s: s.tick(3)[3], dead, '{"keep_dead": "0s"}'),
     "tick_purges_succeeded": Case(lambda s: s.tick(3)[3], succeeded, '{"keep_succeeded": 0}'),
     "start_run": Case(lambda s: s.start_run("purge", 3), dead),
-    "purge_where": Case(lambda s: batches.purge_where(s, 3), dead),
 }
 
 

@@ -8,7 +8,6 @@ from tests.sql.resume.queues import (
     MINUTE,
     PROBE_PAUSE,
     SLOW_START,
-    MixedFleet,
     SimulatedQueue,
 )
 from tests.sql.resume.table import Feature, Row
@@ -253,19 +252,3 @@ def an_imported_task_resumes_whether_it_waited_or_was_dead(q: SimulatedQueue) ->
     q.on("t", "redrive")
     assert q.claim() == ["t"]
     assert q.load("t") is False
-
-
-@row.meets(Feature.OLD_WORKER)
-def an_old_worker_runs_the_task_and_leaves_it_as_it_was(fleet: MixedFleet) -> None:
-    for name in ("fails", "succeeds", "waits"):
-        fleet.start(name, {name: True}, max_attempts=1)
-        fleet.save(name, name)
-    fleet.release("fails")
-    fleet.release("succeeds")
-    fleet.snooze("waits", HOUR)
-    fleet.run_old_worker()
-    assert fleet.history("succeeds") == ["RELEASED", "SUCCEEDED"]
-    assert fleet.history("fails") == ["RELEASED", "FAILED"]
-    assert fleet.checkpoint("waits") == "waits"
-    fleet.on("fails", "redrive")
-    assert (fleet.claim(), fleet.load("fails")) == (["fails"], "fails")

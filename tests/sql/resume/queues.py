@@ -10,7 +10,6 @@ from psycopg.types.json import Jsonb
 
 from proof.outages.clock import Clock
 from tests.conftest import Connection
-from tests.runner.schema.releases import Release
 
 NOW = timedelta()
 MINUTE = timedelta(minutes=1)
@@ -20,18 +19,6 @@ PROBE_PAUSE = 6 * MINUTE
 SLOW_START = 10
 """How many tasks a redrive sends at first."""
 SETTINGS = {"backoff_base": 0, "jitter": 0, "lease": "1 hour"}
-
-OLD_HANDLERS = """
-from rdq_runner import Handlers, Task
-
-assert not hasattr(Task, "save_checkpoint")
-handlers = Handlers()
-
-@handlers.handler("h")
-def h(task):
-    if task.json().get("fails"):
-        raise ConnectionRefusedError(f"attempt {task.attempt_count}")
-"""
 
 
 class Queue:
@@ -184,16 +171,3 @@ class SimulatedQueue(Queue):
         names = [self.submit(f"t{n:02}", None, max_attempts=1, **named) for n in range(count)]
         assert [self.fail(name, error_class) for name in self.claim()] == ["DEAD"] * count
         return names
-
-
-class MixedFleet(Queue):
-    """A queue in real time, on which the runner of an earlier release works too."""
-
-    def __init__(self, db: Connection, dsn: str, release: Release) -> None:
-        super().__init__(db)
-        self._dsn, self._release = dsn, release
-        (release.folder / "old_handlers.py").write_text(OLD_HANDLERS)
-
-    def run_old_worker(self) -> None:
-        """Run it until it is idle. Its handler succeeds, unless the payload has ``fails``."""
-        self._release.run(self._dsn, "run", "--queue=q", "--handlers=old_handlers", "--until-idle")

@@ -8,7 +8,6 @@ from tests.sql.resume.queues import (
     NOW,
     PROBE_PAUSE,
     SLOW_START,
-    MixedFleet,
     SimulatedQueue,
 )
 from tests.sql.resume.table import Feature, Row
@@ -337,22 +336,3 @@ def an_extra_attempt_that_snoozes_is_delivered_after_an_import(q: SimulatedQueue
     q.export_and_import(name)
     q.wait(HOUR)
     assert q.work(q.complete) == [name]
-
-
-@row.meets(Feature.OLD_WORKER)
-def an_old_worker_respects_the_wait_and_gets_the_whole_budget(fleet: MixedFleet) -> None:
-    fleet.alter(lane_order="strict", max_attempts=2, max_releases=0)
-    fleet.start("head", lane="a")
-    fleet.submit("next", lane="a")
-    fleet.start("fails", {"fails": True})
-    fleet.start("succeeds")
-    for name, delay in {"head": HOUR, "fails": NOW, "succeeds": NOW}.items():
-        fleet.snooze(name, delay)
-    fleet.run_old_worker()
-    assert {name: fleet.history(name) for name in fleet.ids} == {
-        "head": ["SNOOZED"],
-        "next": [],
-        "fails": ["SNOOZED", "FAILED", "FAILED"],
-        "succeeds": ["SNOOZED", "SUCCEEDED"],
-    }
-    assert fleet.one("dlq_list", {"queue": "q"}).message == "attempt 2"

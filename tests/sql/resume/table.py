@@ -20,7 +20,6 @@ class Feature(StrEnum):
     EDITS = auto()
     ERASURE = auto()
     EXPORT = auto()
-    OLD_WORKER = auto()
 
 
 class Row:

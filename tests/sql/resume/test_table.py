@@ -1,6 +1,6 @@
 """A checkpoint and a snooze, each against the other features. An empty cell fails."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
 from inspect import signature
 
@@ -8,16 +8,12 @@ import pytest
 
 from proof.outages.clock import Clock
 from proof.outages.databases import Databases
-from tests.conftest import Connection
-from tests.runner.schema.releases import Release
 from tests.sql.resume import checkpoint, snooze
-from tests.sql.resume.queues import MixedFleet, Queue, SimulatedQueue
+from tests.sql.resume.queues import Queue, SimulatedQueue
 from tests.sql.resume.table import Story
 from tests.support.invariants import assert_conserved
 
 TABLE = {"checkpoint": checkpoint.row, "snooze": snooze.row}
-RELEASE_0_6_0 = "000209fb"
-"""The last release that knows neither call."""
 
 
 def the_cell_has_no_story() -> None:
@@ -50,9 +46,3 @@ def q(databases: Databases) -> Iterator[Queue]:
     with databases.empty() as db:
         yield SimulatedQueue(db, Clock(db))
         assert_conserved(db)
-
-
-@pytest.fixture
-def fleet(db: Connection, database: str, release_of: Callable[[str], Release]) -> Iterator[Queue]:
-    yield MixedFleet(db, database, release_of(RELEASE_0_6_0))
-    assert_conserved(db)
