@@ -14,7 +14,8 @@ create temporary view told as select t.headers ->> 'rdq.event' as kind from rdq.
 select pg_temp.take(array(select pg_temp.letter('old' || n, pg_temp.ago(n * interval '3 hours')) from generate_series(1, 3) n));
 select is(pg_temp.age('old2'), '6 hours', 'a letter keeps its time');
 select is((g.count, g.growing)::text, '(3,f)', 'so a backlog is no growing cause') from rdq.dlq_groups('{"queue": "billing"}') g;
-select is(array_remove(t.counts, 0::bigint), '{1,1,1}', 'and each death counts in its own hour') from rdq.dead_letter_trends('billing') t;
+select is(array_remove(t.counts, 0::bigint), '{1,1,1}', 'and each death counts in its own hour')
+from rdq.dead_letter_trends('{"queue": "billing"}') t;
 select rdq.tick();
 select is(string_agg(kind, ' ' order by kind), 'dead dead dead new_cause', 'deaths and new causes are told') from told;
 select rdq.note_cause('billing', (select min(d.fingerprint) from rdq.dead d), 'RESOLVED');

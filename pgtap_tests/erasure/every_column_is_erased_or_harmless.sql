@@ -19,7 +19,7 @@ from regexp_split_to_table(
   -- Settings, which an erasure names if they have a term.
   'queue.error_rules endpoint.url endpoint.headers endpoint.response_rules '
   -- Emptied before an erasure.
-  'redrive_run.* purge_run.* selection.* selected.* incident.* told_cause.* recovery.* upkeep_fault.message '
+  'upkeep_fault.message '
   -- Harmless: names of queues, code, workers and operators.
   '*.queue *.queues *.to_queue *.handler *.to_handler *.first_handler *.handler_version *.to_handler_version *.code_version *.runner *.actor
   audit.login cause_note.noted_by cause_note.resolved_in cause_note.old_versions recovery_cause.stopped_by *.versions

@@ -24,7 +24,7 @@ rollback to down;
 
 select pg_temp.lose('a', 3), pg_temp.pass('20 seconds'), pg_temp.tick(), rdq.alter_queue('q', '{"recover": null}');
 select is(pg_temp.calls() || ' ' || pg_temp.letters(), '0 3', 'nor anything after its removal');
-select is((select count(*) from rdq.recovery_queue) + (select count(*) from rdq.recoverable), 0::bigint, 'of which nothing is kept');
+select is((select count(*) from rdq.recovery_queue), 0::bigint, 'of which nothing is kept');
 rollback to down;
 
 select pg_temp.lose('a', 3), pg_temp.pass('3 days');

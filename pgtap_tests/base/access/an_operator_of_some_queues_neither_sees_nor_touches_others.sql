@@ -56,8 +56,8 @@ insert into sample values
   ($$select matched from rdq.start_run('redrive', '{"dead_reason": "CANCELLED"}', '{"seen_count": 1, "slow_start": false}')$$, '1'),
   ($$select rdq.start_run('redrive', '{"queue": "mails"}', '{"slow_start": false}')$$, 'RD007'),
   ($$select rdq.start_run('purge', '{"queue": "mails"}')$$, 'RD007'),
-  ('select rdq.resume_queue_as_seen(''mails'', null, now())', 'RD007'),
-  ('select rdq.resume_lane_as_seen(''mails'', ''a'', null, now())', 'RD007'),
+  ('select rdq.resume_queue(''mails'', null, now())', 'RD007'),
+  ('select rdq.resume_lane(''mails'', ''a'', null, now())', 'RD007'),
   ('select rdq.cancel(%1$L)', ''),
   ($$select done from rdq.start_run('purge', '{"since": "-infinity"}')$$, '1');
 

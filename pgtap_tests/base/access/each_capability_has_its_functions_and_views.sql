@@ -51,24 +51,23 @@ select pg_temp.can('producer',
 select pg_temp.can('worker', '{version,revision,my_access,exchange,claim,heartbeat,complete,fail,report,release,reclaim,next_due_at,tick,
   work,upkeep,is_idle,wake_workers,unless_locked,claim_ahead,is_edited,refused_queues,hand_back,
   snooze,snooze_many,save_checkpoint,load_checkpoint,save_result,declare_policies,needs_looks,
-  policies,callbacks,callbacks_by_protocol,runner_seen,runner_gone,abandon_claim,redelivery,may_resend,complete_resent,source_seen,take_in,origins,sent,settle,
+  policies,callbacks_by_protocol,runner_seen,runner_gone,abandon_claim,redelivery,may_resend,complete_resent,source_seen,take_in,origins,sent,settle,
   sent_to,source_findings,source_problem,hold_back,unread,unread_behind,sighted,settle_read,
   withhold,letters_to_review,review_letters,left_out,source_groups,group_warnings}');
-select pg_temp.can('viewer', '{version,revision,my_access,tasks,queues,queue_settings,queue_stats,recent_queue_stats,refresh_queue_stats,dead_letters,dead_letter_groups,
-  dead_letter_timeline,dead_letter_trends,code_versions,cause_notes,redrive_progress,redrive_outlook,cause_name,fix_evidence,cause_kind,cause_standing,history,envelope,dlq_export,fingerprint,redrive_status,redrives,purges,audit_log,audit_verb,recoveries,runs,run_status,run_tasks,run_parameters,endpoints,runners,doctor,
+select pg_temp.can('viewer', '{version,revision,my_access,tasks,queues,queue_settings,queue_stats,recent_queue_stats,refresh_queue_stats,dead_letters,
+  dead_letter_trends,code_versions,cause_notes,cause_name,cause_kind,cause_standing,history,envelope,dlq_export,fingerprint,audit_log,audit_verb,recoveries,runs,run_status,run_tasks,run_parameters,endpoints,runners,doctor,
   declared_policies,handler_policies,
-  causes,failures,find_cause,cause_advice,describe_schedule,redrive_slow_start,lane_tasks,retry_groups,retry_list,attempt_limit,queue_overview,queue_health,snooze_stats,running_tasks,recovering_tasks,help,failing_runners,
-  lanes,lane_status,lane_health,lane_stats,why,why_waiting,dead_letter_totals,dlq_list,dlq_groups,dlq_recent,dlq_totals,dlq_timeline,full_id,search,retention_summary,grants,sources,awaited,origin_of,archived_groups,archived_letters}');
-select pg_temp.can('operator', '{version,revision,my_access,tasks,queues,queue_settings,queue_stats,recent_queue_stats,refresh_queue_stats,dead_letters,dead_letter_groups,
-  dead_letter_timeline,dead_letter_trends,code_versions,cause_notes,redrive_progress,redrive_outlook,cause_name,fix_evidence,cause_kind,cause_standing,history,envelope,dlq_export,fingerprint,redrive_status,redrives,purges,audit_log,audit_verb,recoveries,runs,run_status,run_tasks,run_parameters,endpoints,runners,doctor,redrive,redrive_where,pause_redrive,resume_redrive,cancel_redrive,purge,
-  rehearse,payloads,in_common,dlq_in_common,redrive_many,archive_many,restore_many,purge_many,cancel_many,revert_redrive,
+  causes,failures,find_cause,cause_advice,describe_schedule,lane_tasks,retry_groups,retry_list,attempt_limit,queue_overview,queue_health,snooze_stats,running_tasks,recovering_tasks,help,failing_runners,
+  lanes,lane_status,lane_health,lane_stats,why,why_waiting,dlq_list,dlq_groups,dlq_recent,dlq_totals,dlq_timeline,full_id,search,retention_summary,grants,sources,awaited,origin_of,archived_groups,archived_letters}');
+select pg_temp.can('operator', '{version,revision,my_access,tasks,queues,queue_settings,queue_stats,recent_queue_stats,refresh_queue_stats,dead_letters,
+  dead_letter_trends,code_versions,cause_notes,cause_name,cause_kind,cause_standing,history,envelope,dlq_export,fingerprint,audit_log,audit_verb,recoveries,runs,run_status,run_tasks,run_parameters,endpoints,runners,doctor,redrive,purge,
+  rehearse,payloads,in_common,dlq_in_common,
   preview_run,start_run,advance_run,pause_run,resume_run,cancel_run,alter_run,revert_run,stop_recovery,resume_recovery,
-  dlq_redrive,dlq_purge,dlq_purge_batch,resume_redrive_as_seen,resume_queue_as_seen,resume_lane_as_seen,pause_lane_as_seen,
-  alter_redrive,start_purge,cancel_purge,purge_where,cancel,cancel_where,retry_now,retry_now_batch,correct_times,set_checkpoint,pause_queue,resume_queue,reclaim,tick,upkeep,
+  cancel,retry_now,correct_times,set_checkpoint,pause_queue,resume_queue,reclaim,tick,upkeep,
   declared_policies,handler_policies,
-  causes,failures,find_cause,cause_advice,describe_schedule,redrive_slow_start,lane_tasks,retry_groups,retry_list,attempt_limit,queue_overview,queue_health,snooze_stats,running_tasks,recovering_tasks,help,failing_runners,
-  lanes,lane_status,lane_health,lane_stats,why,why_waiting,dead_letter_totals,dlq_list,dlq_groups,dlq_recent,dlq_totals,dlq_timeline,payload,payload_text,checkpoint,result,full_id,search,retention_summary,grants,sources,awaited,origin_of,archived_groups,archived_letters,archive,restore,dlq_archive,dlq_restore,pause_lane,resume_lane,skip,note_cause,settle_task,regroup,redrive_lane}');
-select is(pg_temp.forbidden('rdq_test_admin'), '{authenticate,end_session,known_redrive,known_tasks,reset,session_has_ended}',
+  causes,failures,find_cause,cause_advice,describe_schedule,lane_tasks,retry_groups,retry_list,attempt_limit,queue_overview,queue_health,snooze_stats,running_tasks,recovering_tasks,help,failing_runners,
+  lanes,lane_status,lane_health,lane_stats,why,why_waiting,dlq_list,dlq_groups,dlq_recent,dlq_totals,dlq_timeline,payload,payload_text,checkpoint,result,full_id,search,retention_summary,grants,sources,awaited,origin_of,archived_groups,archived_letters,archive,restore,pause_lane,resume_lane,skip,note_cause,settle_task,regroup}');
+select is(pg_temp.forbidden('rdq_test_admin'), '{authenticate,end_session,known_tasks,reset,session_has_ended}',
   'an admin may do everything but what only a server or the owner needs');
 select is(pg_temp.allowed('rdq_test_nobody'), null, 'who was granted nothing may do nothing');
 
@@ -94,8 +93,8 @@ select is(
        _drop_temporary,_type_uses,_try_to_drop,_closing_commands,_close_others,_has_json_cast,_plan_with,
        _strings_of_relations,_uses_row_type,_other_input,_may_have_input_literal}'))
      and has_function_privilege('rdq_test_' || c.name, p.oid, 'execute')),
-  '{_as_jsonb,_as_text,_busy_runners,_cause_names,_causes,_changed_role,_check_rehearsal,_doctor,_held_up_by,_hidden_by_queue,_lane_names,_lane_states,_may_see_redrive,_payload_fields,_queue_patterns,_recover_until,_retry_fingerprint,_sent_at,_sent_from,_sent_span,_server_id,_settings_to_rehearse,_shown_filter,_shown_payload,_spent,_stamp,_stored_role,_task_to_rehearse,_try_to_drop_as_owner,_visible_activity,_word_characters}',
-  'of the private functions only those that views or the callers of handlers call, or the fingerprint() of 0.2.0');
+  '{_as_jsonb,_as_text,_busy_runners,_cause_names,_causes,_changed_role,_check_rehearsal,_doctor,_held_up_by,_hidden_by_queue,_lane_names,_lane_states,_may_see_redrive,_payload_fields,_queue_patterns,_recover_until,_retry_fingerprint,_sent_at,_sent_from,_sent_span,_server_id,_settings_to_rehearse,_shown_filter,_shown_payload,_spent,_stamp,_stored_role,_task_to_rehearse,_try_to_drop_as_owner,_visible_activity}',
+  'of the private functions only those that views or the callers of handlers call');
 
 select * from finish();
 rollback;

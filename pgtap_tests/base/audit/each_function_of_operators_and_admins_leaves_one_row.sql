@@ -13,17 +13,26 @@ update rdq.attempt set detail = '{"presumed": true}' where task_id = md5('presum
 create function pg_temp.dead(lane text default null) returns uuid
 language sql
 return rdq.submit('q', 'h', 'x', error => '{"class": "PERMANENT"}', lane => lane);
+create function pg_temp.start(verb text, filter jsonb, options jsonb default '{}') returns uuid
+language sql
+return (select r.run_id from rdq.start_run(verb, filter, options || '{"reason": "why"}') r);
+create function pg_temp.start_with(verb text, task_ids uuid[]) returns uuid
+language sql
+return (select r.run_id from rdq.start_run(verb, '{}', '{"reason": "why"}', task_ids) r);
 create function pg_temp.run() returns uuid
 language sql
 begin atomic
-  select r.redrive_id from rdq.redrives r where r.state in ('RUNNING', 'PAUSED') order by r.began_at desc limit 1;
+  select r.run_id from rdq.runs r where r.state in ('RUNNING', 'PAUSED') order by r.began_at desc limit 1;
 end;
 
--- Written by others than operators: the answer of a tick or a bulk redrive about itself.
+-- Written by others than operators: what a run says of its batches and its end.
 create temporary table automatic (action text);
-insert into automatic values ('finish_redrive'), ('skip_redrive'), ('halt_redrive'), ('purge_batch');
+insert into automatic values
+  ('finish_redrive'), ('skip_redrive'), ('halt_redrive'), ('purge_batch'), ('cancel_where'), ('retry_now_batch'),
+  ('archive_many'), ('restore_many'), ('cancel_many'), ('purge_many');
 
 -- prepare is not looked at; act makes one change; idle is refused, or changes nothing any more.
+-- The name is the function's, followed by the audit's action if that is another.
 create temporary table sample (
   place integer generated always as identity, name text, prepare text, act text, idle text[], rows integer default 1
 );
@@ -55,45 +64,54 @@ insert into sample (name, prepare, act, idle) values
   ('cancel', null, 'rdq.cancel((select d.task_id from rdq.due d limit 1), reason => ''why'')',
     '{"rdq.cancel((select d.task_id from rdq.dead d limit 1))", rdq.cancel(gen_random_uuid())}'),
   ('settle_task', null, $$rdq.settle_task(md5('presumed')::uuid, false, 'why')$$, array[$$rdq.settle_task(md5('presumed')::uuid, false)$$]),
-  ('cancel_where', 'rdq.submit(''q'', ''c'', ''x'')', 'rdq.cancel_where(handler => ''c'', reason => ''why'')',
-    '{rdq.cancel_where(handler => ''c''), rdq.cancel_where(), rdq.cancel_where(queue => ''none'')}'),
+  ('start_run start_cancel', $$rdq.submit('q', 'c', 'x')$$, $$pg_temp.start('cancel', '{"handler": "c"}')$$, array[
+    $$pg_temp.start('cancel', '{"handler": "c"}')$$, $$pg_temp.start('cancel', '{}')$$,
+    $$pg_temp.start('cancel', '{"queue": "none"}')$$]),
   ('retry_now', null, $$rdq.retry_now(rdq.submit('q', 'now', 'x', error => '{"type": "E"}'), 'why')$$,
     array[$$rdq.retry_now((select l.task_id from rdq.retry_list('{"handler": "now"}') l))$$, 'rdq.retry_now(gen_random_uuid())']),
-  ('retry_now_batch', $$rdq.submit('q', 'now', 'x', error => '{"type": "E"}')$$, $$rdq.retry_now_batch('{"handler": "now"}')$$,
-    array[$$rdq.retry_now_batch('{"handler": "now"}')$$, $$rdq.retry_now_batch('{}')$$]),
+  ('start_run redrive_where', $$rdq.submit('q', 'now', 'x', error => '{"type": "E"}')$$,
+    $$pg_temp.start('redrive', '{"handler": "now", "states": "retrying"}', '{"slow_start": false}')$$,
+    array[$$pg_temp.start('redrive', '{"states": "retrying"}')$$]),
   ('purge', 'rdq.submit(''q'', ''h'', ''x'')', 'rdq.purge(pg_temp.dead(), reason => ''why'')',
     '{"rdq.purge((select d.task_id from rdq.due d limit 1))", rdq.purge(gen_random_uuid())}'),
   ('archive', null, $$rdq.archive(pg_temp.dead(), 'why')$$, '{rdq.archive((select task_id from rdq.archived)), rdq.archive(gen_random_uuid())}'),
   ('restore', null, $$rdq.restore((select task_id from rdq.archived), 'why')$$, '{rdq.restore(pg_temp.dead())}'),
   ('set_checkpoint', null, $$rdq.set_checkpoint(pg_temp.dead(), '1', 'why')$$,
     array['rdq.set_checkpoint(pg_temp.dead(), null)', $$rdq.set_checkpoint(rdq.uuid_v7(), '1')$$]),
-  ('archive_many', null, $$rdq.archive_many(array[pg_temp.dead()], reason => 'why')$$, array['rdq.archive_many(array[pg_temp.dead()], true)']),
-  ('restore_many', null, $$rdq.restore_many(array(select task_id from rdq.archived), reason => 'why')$$, array['rdq.restore_many(null)']),
-  ('cancel_many', null, $$rdq.cancel_many(array[rdq.submit('q', 'h', 'x')], reason => 'why')$$, array['rdq.cancel_many(array[pg_temp.dead()])']),
-  ('purge_many', null, $$rdq.purge_many(array[pg_temp.dead()], reason => 'why')$$, array['rdq.purge_many(array[gen_random_uuid()])']),
-  ('purge_where', 'pg_temp.dead()', 'rdq.purge_where(queue => ''q'', reason => ''why'')',
-    '{rdq.purge_where(queue => ''q''), rdq.purge_where(), rdq.purge_where(queue => ''none'')}'),
-  ('start_purge', $$pg_temp.write_dead('q', 1001)$$, $$rdq.start_purge('q', reason => 'why')$$,
-    array[$$rdq.start_purge('q', dry_run => true)$$, $$rdq.start_purge('q', expected => 1001)$$, 'rdq.start_purge()']),
-  ('cancel_purge', null, $$rdq.cancel_purge((select purge_id from rdq.purges), 'why')$$,
-    '{rdq.cancel_purge((select purge_id from rdq.purges)), rdq.cancel_purge(gen_random_uuid())}'),
-  ('redrive_where', 'pg_temp.dead() from generate_series(1, 3)',
-    'rdq.redrive_where(queue => ''q'', per_second => 0.001, reason => ''why'')',
-    '{"rdq.redrive_where(queue => ''q'', dry_run => true)", rdq.redrive_where(), rdq.redrive_where(queue => ''none'')}'),
-  ('alter_redrive', null, $$rdq.alter_redrive(pg_temp.run(), 0.002, 'why')$$,
-    array['rdq.alter_redrive(pg_temp.run(), 0.002)', 'rdq.alter_redrive(pg_temp.run(), 0)']),
-  ('pause_redrive', null, 'rdq.pause_redrive(pg_temp.run(), reason => ''why'')',
-    '{rdq.pause_redrive(pg_temp.run()), rdq.pause_redrive(gen_random_uuid())}'),
-  ('resume_redrive', null, 'rdq.resume_redrive(pg_temp.run(), reason => ''why'')',
-    '{rdq.resume_redrive(pg_temp.run()), rdq.resume_redrive(gen_random_uuid())}'),
-  ('cancel_redrive', null, 'rdq.cancel_redrive(pg_temp.run(), reason => ''why'')',
-    '{rdq.cancel_redrive((select r.redrive_id from rdq.redrives r limit 1)), rdq.cancel_redrive(gen_random_uuid())}'),
+  ('start_run start_archive', null, $$pg_temp.start_with('archive', array[pg_temp.dead()])$$,
+    array[$$rdq.preview_run('archive', task_ids => array[pg_temp.dead()])$$]),
+  ('start_run start_restore', null, $$pg_temp.start_with('restore', array(select task_id from rdq.archived))$$,
+    array[$$pg_temp.start_with('restore', null)$$]),
+  ('start_run start_cancel', null, $$pg_temp.start_with('cancel', array[rdq.submit('q', 'h', 'x')])$$,
+    array[$$pg_temp.start_with('cancel', array[pg_temp.dead()])$$]),
+  ('start_run start_purge', null, $$pg_temp.start_with('purge', array[pg_temp.dead()])$$,
+    array[$$pg_temp.start_with('purge', array[gen_random_uuid()])$$]),
+  ('start_run start_purge', 'pg_temp.dead()', $$pg_temp.start('purge', '{"queue": "q"}')$$, array[
+    $$pg_temp.start('purge', '{"queue": "q"}')$$, $$pg_temp.start('purge', '{}')$$,
+    $$pg_temp.start('purge', '{"queue": "none"}')$$]),
+  ('start_run start_purge', $$pg_temp.write_dead('q', 1001)$$, $$pg_temp.start('purge', '{"queue": "q"}')$$, array[
+    $$rdq.preview_run('purge', '{"queue": "q"}')$$, $$pg_temp.start('purge', '{"queue": "q"}', '{"seen_count": 0}')$$]),
+  ('cancel_run cancel_purge', null, $$rdq.cancel_run(pg_temp.run(), 'why')$$,
+    array[$$rdq.cancel_run((select run_id from rdq.runs limit 1))$$]),
+  ('start_run redrive_where', 'pg_temp.dead() from generate_series(1, 3)',
+    $$pg_temp.start('redrive', '{"queue": "q", "states": "dead"}', '{"per_second": 0.001, "slow_start": false}')$$,
+    array[
+      $$rdq.preview_run('redrive', '{"queue": "q"}')$$, $$pg_temp.start('redrive', '{}')$$,
+      $$pg_temp.start('redrive', '{"queue": "none"}')$$]),
+  ('alter_run alter_redrive', null, $$rdq.alter_run(pg_temp.run(), 0.002, 'why')$$,
+    array['rdq.alter_run(pg_temp.run(), 0.002)', 'rdq.alter_run(pg_temp.run(), 0)']),
+  ('pause_run pause_redrive', null, $$rdq.pause_run(pg_temp.run(), 'why')$$,
+    '{rdq.pause_run(pg_temp.run()), rdq.pause_run(gen_random_uuid())}'),
+  ('resume_run resume_redrive', null, $$rdq.resume_run(pg_temp.run(), 'why')$$,
+    '{rdq.resume_run(pg_temp.run()), rdq.resume_run(gen_random_uuid())}'),
+  ('cancel_run cancel_redrive', null, $$rdq.cancel_run(pg_temp.run(), 'why')$$,
+    '{rdq.cancel_run((select run_id from rdq.runs limit 1)), rdq.cancel_run(gen_random_uuid())}'),
   ('set_lane', null, $$rdq.set_lane('q', 'l', '{"weight": 2}', 'why')$$,
     array[$$rdq.set_lane('q', 'l', '{"weight": 2}')$$, $$rdq.set_lane('q', 'l', '{"weight": 0}')$$, $$rdq.set_lane('q', 'm', null)$$]),
   ('pause_lane', null, $$rdq.pause_lane('q', 'l', 'why')$$, array[$$rdq.pause_lane('q', 'l', 'why')$$, $$rdq.pause_lane('none', 'l')$$]),
   ('resume_lane', null, $$rdq.resume_lane('q', 'l', 'why')$$, array[$$rdq.resume_lane('q', 'l')$$]),
   ('skip', null, $$rdq.skip(pg_temp.dead('l'), 'why')$$, '{rdq.skip(pg_temp.dead()), rdq.skip(gen_random_uuid())}'),
-  ('redrive_lane', $$pg_temp.dead('l')$$, $$rdq.redrive_lane('q', 'l', 'why')$$, array[$$rdq.redrive_lane('q', 'l')$$]),
+  ('start_run redrive_where', $$pg_temp.dead('l')$$, $$pg_temp.start('redrive', '{"queue": "q", "lane": "l"}')$$, '{}'),
   ('correct_times', $$pg_temp.dead(); update rdq.dead set dead_at = now() + '1 hour'$$, $$rdq.correct_times('q', 'why')$$,
     array[$$rdq.correct_times('q')$$, $$rdq.correct_times('none')$$]),
   ('regroup', 'pg_temp.dead(); update rdq.dead set fingerprint = ''0123456789abcdef''', $$rdq.regroup('q', reason => 'why')$$,
@@ -107,7 +125,7 @@ insert into sample (name, prepare, act, idle) values
   ('import_tasks', 'pg_temp.dead()', $$rdq.import_tasks(jsonb_build_array(
     rdq.envelope((select task_id from rdq.dead limit 1)) || jsonb_build_object('id', rdq.uuid_v7())), reason => 'why')$$,
     array[$$rdq.import_tasks(jsonb_build_array(rdq.envelope((select task_id from rdq.dead limit 1))))$$, $$rdq.import_tasks('[{}]')$$]),
-  ('erase_many', $$rdq.submit('q', 'h', 'x', task_id => md5('erased')::uuid)$$, $$rdq.erase_many(array[md5('erased')::uuid], reason => 'why')$$,
+  ('erase_many erase', $$rdq.submit('q', 'h', 'x', task_id => md5('erased')::uuid)$$, $$rdq.erase_many(array[md5('erased')::uuid], reason => 'why')$$,
     array[$$rdq.erase_many(array[md5('erased')::uuid])$$, $$rdq.erase_many(null)$$]),
   ('purge_audit', 'count(*) from pg_temp.age_audit()', 'rdq.purge_audit(''1 year'', reason => ''why'')',
     '{rdq.purge_audit(''1 year''), rdq.purge_audit(''1 hour'')}');
@@ -116,32 +134,14 @@ insert into sample (name, act, idle, rows) values
   ('reclaim', 'rdq.reclaim()', '{}', 0),
   ('tick', 'rdq.tick()', '{}', 0),
   ('upkeep', 'rdq.upkeep()', '{}', 0);
--- What these do is audited under the name of the function that they guard.
+-- These change nothing here. What a step and a revert leave in the audit is tested in actions/.
 insert into sample (name, act, idle, rows) values
-  ('dlq_redrive', $$rdq.dlq_redrive('{"queue": "q"}', '{"dry_run": true, "seen_at": "infinity"}')$$, '{}', 0),
-  ('dlq_purge', $$rdq.dlq_purge('{"queue": "q"}', '{"dry_run": true, "seen_at": "infinity"}')$$, '{}', 0),
-  ('dlq_purge_batch', $$rdq.dlq_purge_batch('{"queue": "q"}', '{"dry_run": true}')$$, '{}', 0),
-  ('resume_redrive_as_seen', $$rdq.resume_redrive_as_seen(gen_random_uuid(), null, now())$$, '{}', 0),
-  ('resume_queue_as_seen', $$rdq.resume_queue_as_seen('q', null, '-infinity')$$, '{}', 0),
-  ('resume_lane_as_seen', $$rdq.resume_lane_as_seen('q', 'l', null, '-infinity')$$, '{}', 0),
-  ('pause_lane_as_seen', $$rdq.pause_lane_as_seen('q', 'l', null, null, '-infinity')$$, '{}', 0);
-
--- These are audited under the name of the run's verb: see actions/run.
-insert into sample (name, act, idle, rows)
-select f.name, format('rdq.%s(gen_random_uuid()%s)', f.name, case f.name when 'alter_run' then ', 1' end), '{}', 0
-from unnest('{advance_run,pause_run,resume_run,cancel_run,alter_run,revert_run}'::text[]) f (name)
-union all
-select f.name, format($$rdq.%s('purge', '{"queue": "none"}')$$, f.name), '{}'::text[], 0 from unnest('{preview_run,start_run}'::text[]) f (name);
-
--- These are audited as archive and restore: see actions/archive.
-insert into sample (name, act, idle, rows) values
-  ('dlq_archive', $$rdq.dlq_archive('{"queue": "q"}', '{"dry_run": true}')$$, '{}', 0),
-  ('dlq_restore', $$rdq.dlq_restore('{"queue": "q"}')$$, '{}', 0);
-
--- These leave a row for each edit: see actions/bulk_edit.
-insert into sample (name, act, idle, rows) values
-  ('redrive_many', 'rdq.redrive_many(array[pg_temp.dead()], dry_run => true)', '{}', 0),
-  ('revert_redrive', 'rdq.revert_redrive(gen_random_uuid())', '{}', 0);
+  ('preview_run', $$rdq.preview_run('redrive', '{"queue": "q"}', '{"seen_at": "infinity"}')$$, '{}', 0),
+  ('advance_run', 'rdq.advance_run(gen_random_uuid())', '{}', 0),
+  ('revert_run', 'rdq.revert_run(gen_random_uuid())', '{}', 0),
+  ('resume_queue', $$rdq.resume_queue('q', seen_at => '-infinity')$$, '{}', 0),
+  ('resume_lane', $$rdq.resume_lane('q', 'l', seen_at => '-infinity')$$, '{}', 0),
+  ('pause_lane', $$rdq.pause_lane('q', 'l', seen_at => '-infinity')$$, '{}', 0);
 
 create function pg_temp.age_audit() returns void
 language sql
@@ -173,14 +173,15 @@ declare
   statement text;
   takes_reason constant boolean := exists (
     select from pg_proc p
-    where p.pronamespace = 'rdq'::regnamespace and p.proname = s.name and 'reason' = any (p.proargnames)
+    where p.pronamespace = 'rdq'::regnamespace and p.proname = split_part(s.name, ' ', 1)
+      and p.proargnames && '{reason,options}'
   );
 begin
   perform pg_temp.error_of('select ' || s.prepare) where s.prepare is not null;
   return query
   select is(
     array_agg(concat_ws(' ', a.actor, a.action, a.reason)),
-    array_fill(concat_ws(' ', 'ada', replace(s.name, 'erase_many', 'erase'), case when takes_reason then 'why' end), array[s.rows]), s.act)
+    array_fill(concat_ws(' ', 'ada', split_part(s.name, ' ', -1), case when takes_reason then 'why' end), array[s.rows]), s.act)
   from pg_temp.rows_of(s.act) a
   where s.rows > 0
   having s.rows > 0;
@@ -203,7 +204,7 @@ select is_empty(
     where c.capability in ('operator', 'admin')
       and n.name not like E'\\_%'
       and n.name <> 'tokens'
-      and n.name not in (select s.name from sample s)
+      and n.name not in (select split_part(s.name, ' ', 1) from sample s)
   $$,
   'every function of an operator or an admin is looked at here');
 

@@ -10,7 +10,7 @@ select l.profile, n.name
 from (
   values
     ('quick', '
-      abandon_claim authenticate complete_resent hand_over hand_over_many is_edited known_redrive known_tasks
+      abandon_claim authenticate complete_resent hand_over hand_over_many is_edited known_tasks
       load_checkpoint may_resend redelivery result save_checkpoint save_result session_has_ended submit_row
       wake_workers _advanced_at _asked_until _budget _chosen_queues _dedupes_waiting _document _documents _duplicates
       _end_keys _forget_slots _forgiven _frames_by_key _free_keys _give_keys _handler_policy _has_checkpoint
@@ -19,7 +19,7 @@ from (
       _store_stack _task_policy _withdrawn_at _written_in_future
     '),
     ('probe', '
-      cause_advice cause_notes cause_standing code_versions correct_times envelope fix_evidence group_warnings
+      cause_advice cause_notes cause_standing code_versions correct_times envelope group_warnings
       hold_back import_tasks left_out origins recoveries revert_run review_letters run_status run_tasks search sent
       sent_to sighted take_in tasks withdraw withhold _act _activity _adopt_incidents _bring_forward _bury
       _bury_waiting _busy_runners _cancel_withdrawn_letters _causes_of _closed _conclude _correct_due_times
@@ -37,7 +37,7 @@ from (
     '),
     ('walk', '
       audit_log cause_name claim claim_ahead end_session full_id heartbeat in_common lane_health lane_stats
-      lane_status lane_tasks next_due_at queue_health recent_queue_stats refresh_queue_stats retry_now_batch
+      lane_status lane_tasks next_due_at queue_health recent_queue_stats refresh_queue_stats
       snooze_stats unless_locked unread_behind why why_waiting _archive _archived_fingerprints _brief_history
       _cancel_many _cause_letters _check_only_letters _collect_loose_stacks _collect_stacks _count_at_broker
       _count_failures _delete_tasks

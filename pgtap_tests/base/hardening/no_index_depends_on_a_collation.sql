@@ -20,12 +20,11 @@ select set_eq(
   $$,
   $$
     values
-      ('purge_run.actor'), ('purge_run.reason'),
       ('run.actor'), ('run.reason'), ('run.state_reason'),
       ('archived.message'),
       ('stack.content'),
       ('attempt.message'), ('attempt.stack'), ('audit.actor'), ('audit.reason'), ('dead.message'), ('queue.pause_reason'),
-      ('lane.pause_reason'), ('redrive_run.actor'), ('redrive_run.reason'), ('redrive_run.state_reason')
+      ('lane.pause_reason')
   $$,
   'and so does each column, but for what people write');
 

@@ -30,7 +30,7 @@ select results_eq(
 select is_empty($$ select from rdq.dead where fingerprint <> rdq.fingerprint(handler, error_type, message) $$,
   'each dead letter has the fingerprint of today');
 select is(
-  (select jsonb_object_agg(name, count) from rdq.dead_letter_trends('a')),
+  (select jsonb_object_agg(name, count) from rdq.dead_letter_trends('{"queue": "a"}')),
   jsonb_build_object(:'gone', :dead_gone, :'invalid', :dead - :dead_gone, :'old', 5 - :dead),
   'their deaths have moved, and the others stay with the old cause');
 select is(

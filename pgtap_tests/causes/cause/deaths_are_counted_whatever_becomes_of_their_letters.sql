@@ -20,7 +20,7 @@ select rdq.tick();
 select is(array_agg(c.deaths), '{16}', 'in the end there is one row for the hour') from rdq.death_count c;
 select pg_temp.pass('89 days');
 select rdq.tick();
-select is(array_agg(t.count), '{16}', 'it is kept') from rdq.dead_letter_trends(since => '-infinity', bucket => '1 day') t;
+select is(array_agg(t.count), '{16}', 'it is kept') from rdq.dead_letter_trends('{"since": "-infinity"}', '1 day') t;
 select pg_temp.pass('2 days');
 select rdq.tick();
 select is_empty('select * from rdq.death_count', 'for 90 days');

@@ -11,7 +11,7 @@ select rdq.pause_queue(queue, rdq._drain_reason('old:5432')) from rdq.queues cro
 select rdq.pause_queue('during', 'a typo'), rdq.pause_queue('during', 'a bad deploy');
 
 select throws_ok(format('select rdq.resume_queue(%L)', queue), 'RD004', null, queue || ' is not resumed') from rdq.queues;
-select throws_ok($$ select rdq.resume_queue_as_seen('never', 'now', 'infinity') $$, 'RD004', null, 'nor by who has seen the pause');
+select throws_ok($$ select rdq.resume_queue('never', 'now', 'infinity') $$, 'RD004', null, 'nor by who has seen the pause');
 select alike(pg_temp.hint_of($$ select rdq.resume_queue('before') $$), '%: rdq-runner cluster drain old:5432  # with the same%');
 select is_empty($$ select rdq._drain_obstacles('old:5432', '{}') $$, 'the drain knows them all as its own');
 

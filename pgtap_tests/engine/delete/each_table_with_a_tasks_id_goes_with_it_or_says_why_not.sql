@@ -15,9 +15,7 @@ from (
     ('{batch, run_edit, redriven, retraction}', 'they are a run''s, which has yet to skip or count the task'),
     ('{outcome}', 'a row lists many tasks, and the tick that reads it skips those that are gone'),
     ('{incident_record}', 'it is about a cause, and names tasks only as examples'),
-    ('{recovery_task}', 'only a tick writes it, and drops the row when it finds the task gone'),
-    ('{redrive_passed, redrive_repeat, selected, incident, told_cause, recoverable, recovery_inbox}',
-      'they are retired, and an upgrade empties them')
+    ('{recovery_task}', 'only a tick writes it, and drops the row when it finds the task gone')
 ) s (names, because);
 
 create temp view goes as

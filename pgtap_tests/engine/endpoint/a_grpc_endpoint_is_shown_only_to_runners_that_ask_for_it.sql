@@ -8,7 +8,7 @@ select rdq.set_endpoint('q', 'b', 'grpcs://example.org/shop.v1.Payments/Charge',
   response_rules => '[{"status": "ALREADY_EXISTS", "class": "SUCCEEDED"}]');
 select rdq.set_endpoint('q', 'c', 'grpc://[::1]:50051/Payments/Charge');
 
-select is(array(select handler from rdq.callbacks('{q}')), '{a}', 'a runner that knows only HTTP sees no other endpoint');
+select is(array(select handler from rdq.callbacks_by_protocol('{q}', '{http}')), '{a}', 'HTTP shows no other endpoint');
 select is(array(select handler from rdq.callbacks_by_protocol('{q}', '{grpc}')), '{b,c}', 'gRPC is with or without TLS');
 select is(array(select handler from rdq.callbacks_by_protocol(null, '{http,grpc,other}')), '{a,b,c}', 'a runner names what it knows');
 

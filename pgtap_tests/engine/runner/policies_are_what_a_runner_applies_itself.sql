@@ -15,7 +15,8 @@ select is(
   (pg_temp.error_of($$ select rdq.alter_queue('plain', '{"on_version_mismatch": "ignore"}') $$)).code, 'RD002',
   'anything else is refused');
 select is((pg_temp.error_of($$ select * from rdq.policies('{nowhere}') $$)).code, 'RD001', 'an unknown queue is refused');
-select is((pg_temp.error_of($$ select * from rdq.callbacks('{nowhere}') $$)).code, 'RD001', 'for callbacks too');
+select is((pg_temp.error_of($$ select * from rdq.callbacks_by_protocol('{nowhere}', '{http}') $$)).code, 'RD001',
+  'for callbacks too');
 
 select * from finish();
 rollback;

@@ -193,16 +193,16 @@ insert into contract (call, state, answer, status, changes, history) values
   ('cancel',            'cancelled', 'RD004',           'DEAD',      '',                                     '1 TRANSIENT, 2 RELEASED'),
   ('cancel',            'unknown',   'RD003',           null,        '',                                     ''),
 
-  ('cancel_where',      'waiting',   '1, 0 left',       'DEAD',      'due- dead+ dedupe-',                   '1 TRANSIENT'),
-  ('cancel_where',      'due',       '1, 0 left',       'DEAD',      'due- dead+ dedupe-',                   '1 TRANSIENT'),
-  ('cancel_where',      'held',      '1, 0 left',       'DEAD',      'lease- dead+ attempt+ dedupe-',        '1 TRANSIENT, 2 RELEASED'),
-  ('cancel_where',      'expired',   '1, 0 left',       'DEAD',      'lease- dead+ attempt+ dedupe-',        '1 TRANSIENT, 2 RELEASED'),
-  ('cancel_where',      'not mine',  '1, 0 left',       'DEAD',      'lease- dead+ attempt+ dedupe-',        '1 TRANSIENT, 2 RELEASED'),
-  ('cancel_where',      'vanished',  '1, 0 left',       'DEAD',      'due- dead+ dedupe-',                   '1 TRANSIENT, 2 LEASE_EXPIRED'),
-  ('cancel_where',      'succeeded', '0, 0 left',       'SUCCEEDED', '',                                     '1 TRANSIENT, 2 SUCCEEDED'),
-  ('cancel_where',      'dead',      '0, 0 left',       'DEAD',      '',                                     '1 TRANSIENT, 2 PERMANENT'),
-  ('cancel_where',      'cancelled', '0, 0 left',       'DEAD',      '',                                     '1 TRANSIENT, 2 RELEASED'),
-  ('cancel_where',      'unknown',   '0, 0 left',       null,        '',                                     ''),
+  ('cancel by filter',  'waiting',   '1, 0 left',       'DEAD',      'due- dead+ dedupe-',                   '1 TRANSIENT'),
+  ('cancel by filter',  'due',       '1, 0 left',       'DEAD',      'due- dead+ dedupe-',                   '1 TRANSIENT'),
+  ('cancel by filter',  'held',      '1, 0 left',       'DEAD',      'lease- dead+ attempt+ dedupe-',        '1 TRANSIENT, 2 RELEASED'),
+  ('cancel by filter',  'expired',   '1, 0 left',       'DEAD',      'lease- dead+ attempt+ dedupe-',        '1 TRANSIENT, 2 RELEASED'),
+  ('cancel by filter',  'not mine',  '1, 0 left',       'DEAD',      'lease- dead+ attempt+ dedupe-',        '1 TRANSIENT, 2 RELEASED'),
+  ('cancel by filter',  'vanished',  '1, 0 left',       'DEAD',      'due- dead+ dedupe-',                   '1 TRANSIENT, 2 LEASE_EXPIRED'),
+  ('cancel by filter',  'succeeded', '0, 0 left',       'SUCCEEDED', '',                                     '1 TRANSIENT, 2 SUCCEEDED'),
+  ('cancel by filter',  'dead',      '0, 0 left',       'DEAD',      '',                                     '1 TRANSIENT, 2 PERMANENT'),
+  ('cancel by filter',  'cancelled', '0, 0 left',       'DEAD',      '',                                     '1 TRANSIENT, 2 RELEASED'),
+  ('cancel by filter',  'unknown',   '0, 0 left',       null,        '',                                     ''),
 
   ('redrive',           'waiting',   'RD004',           'PENDING',   '',                                     '1 TRANSIENT'),
   ('redrive',           'due',       'RD004',           'PENDING',   '',                                     '1 TRANSIENT'),
@@ -242,7 +242,7 @@ insert into contract (call, state, answer, status, changes, history)
 select k.call, c.state, case when c.state = 'unknown' then k.if_unknown else k.answer end, c.status, '', c.history
 from contract c
 cross join (
-  values ('skip', 'RD004', 'RD003'), ('redrive_lane', '0', '0'), ('change the lane', 'done', 'done'), ('why_waiting', '', 'RD003')
+  values ('skip', 'RD004', 'RD003'), ('redrive lane', '0', '0'), ('change the lane', 'done', 'done'), ('why_waiting', '', 'RD003')
 ) k (call, answer, if_unknown)
 where c.call = 'heartbeat';
 
@@ -260,7 +260,8 @@ from (
   values
     ('skip',         '{dead head, parked}',          'done',        'DEAD',    'dead~ audit+'),
     ('redrive',      '{skipped}',                    'RD004',       'DEAD',    ''),
-    ('redrive_lane', '{dead, dead head, parked}',    '1',           'PENDING', 'due+ dead- dedupe+'),
+    ('redrive lane', '{skipped}',                    'RD004',       'DEAD',    ''),
+    ('redrive lane', '{dead, dead head, parked}',    '1',           'PENDING', 'due+ dead- dedupe+'),
     ('why_waiting',  '{waiting, vanished}',          'backoff',     'PENDING', ''),
     ('why_waiting',  '{due}',                        'ready',       'PENDING', ''),
     ('why_waiting',  '{full}',                       'max_running', 'PENDING', ''),
@@ -378,11 +379,17 @@ begin
       from rdq.tick(10, array[queue]) t
     )
     when 'cancel' then 'done' || rdq.cancel(task, 'no longer needed')::text
-    when 'cancel_where' then (select c.cancelled || ', ' || c.remaining || ' left' from rdq.cancel_where(queue, 'h') c)
+    when 'cancel by filter' then (
+      select r.done || ', ' || r.matched - r.done || ' left'
+      from rdq.start_run('cancel', jsonb_build_object('queue', queue, 'handler', 'h')) r
+    )
     when 'redrive' then (select r.status from rdq.redrive(task, reason => 'repaired') r)
     when 'purge' then 'done' || rdq.purge(task, 'not needed')::text
     when 'skip' then 'done' || rdq.skip(task)::text
-    when 'redrive_lane' then rdq.redrive_lane(queue, 'l')::text
+    when 'redrive lane' then (
+      select r.done::text
+      from rdq.start_run('redrive', jsonb_build_object('queue', queue, 'lane', 'l', 'states', 'dead')) r
+    )
     when 'change the lane' then
       concat('done', rdq.set_lane(queue, 'l', '{"weight": 2}'), rdq.pause_lane(queue, 'l'), rdq.resume_lane(queue, 'l'))
     when 'why_waiting' then (select coalesce(string_agg(w.cause, ', '), '') from rdq.why_waiting(task) w)

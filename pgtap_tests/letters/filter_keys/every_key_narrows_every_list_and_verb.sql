@@ -11,22 +11,17 @@ create temporary table way (name text, measure text, arguments text default '%s'
 insert into way (name, measure) values
   ('dlq_list', 'count(*)'), ('dlq_groups', 'sum(count)'), ('dlq_timeline', 'sum(count)'), ('causes', 'sum(dead)'),
   ('dlq_export', 'count(*) + sum(matched)'), ('archived_letters', 'count(*)'), ('archived_groups', 'sum(count)'),
-  ('dead_letters', 'count(*)'), ('dead_letter_groups', 'sum(count)'), ('dead_letter_timeline', 'sum(count)'),
-  ('dead_letter_trends', $$count(*) filter (where error_type = 'Timeout')$$),
-  ('dlq_redrive', null), ('dlq_archive', null), ('dlq_restore', null), ('dlq_purge', null), ('dlq_purge_batch', null),
-  ('redrive_where', null), ('start_purge', null), ('purge_where', null), ('cancel_where', null);
+  ('dead_letter_trends', $$count(*) filter (where error_type = 'Timeout')$$);
 insert into way values
   ('dlq_totals', 'sum(count)', $$%s, 'lane'$$, 'some'),
-  ('dead_letter_totals', 'sum(count)', $$'handler', %s$$, 'some'),
+  ('dlq_totals', 'sum(count)', $$%s, 'handler'$$, 'some'),
   ('dlq_export', 'count(*) + sum(matched)', '%s, archived => true', 'some'),
-  ('fix_evidence', 'count(*)', $$%s, 'v2'$$, 'some'),
   ('dlq_in_common', 'count(*)', '%s', 'some'),
   ('cause_standing', 'sum(dead_letters)', 'pg_temp.with_fingerprint(%s)', 'some'),
   ('cause_standing', 'sum(retrying)', 'pg_temp.with_fingerprint(%s)', 'none'),
   ('causes', 'sum(failing)', '%s', 'none'),
   ('retry_list', 'count(*)', '%s', 'refused'),
-  ('retry_groups', 'sum(count)', '%s', 'refused'),
-  ('retry_now_batch', null, '%s', 'refused');
+  ('retry_groups', 'sum(count)', '%s', 'refused');
 -- Each verb in each state, by the filter alone and among a list of ids. A cancel takes dead letters only from recovery.
 insert into way
 select c.name, c.measure, format('%L, %%s || %L%s', v.verb, jsonb_build_object('states', s.state), c.more),
@@ -58,13 +53,9 @@ language plpgsql
 as $$
 declare
   filter constant jsonb := '{"queue": "q"}' || jsonb_build_object(key, value);
-  given text := format('%L::jsonb', filter);
+  given constant text := format('%L::jsonb', filter);
   selected bigint;
 begin
-  if not exists (select from signature s where s.name = way.name and 'filter' = any (s.parameters)) then
-    select string_agg(format('%I => %L', f.key, translate(f.value, '[]', '{}')), ', ') into given
-    from jsonb_each_text(filter) f;
-  end if;
   execute format('select %s from rdq.%I(%s)', coalesce(way.measure, 'count(*)'), way.name, format(way.arguments, given))
   into selected;
   if way.measure is null then
@@ -91,12 +82,16 @@ select is(array(
   from example e
   join rdq._filter_keys() k using (key)
   cross join lateral (
-    select case when k.of_retrying or e.key = 'task_ids' and w.name like '%run' then 'some' else w.if_of_letters end
+    select case
+      when w.name = 'dead_letter_trends' and e.key not in (
+        'queue', 'handler', 'error_type', 'error_class', 'dead_reason', 'fingerprint', 'fingerprints', 'cause', 'since',
+        'until'
+      ) then 'refused'
+      when k.of_retrying or e.key = 'task_ids' and w.name like '%run' then 'some'
+      else w.if_of_letters
+    end
   ) wanted (hit)
-  cross join lateral (
-    select pg_temp.outcome(w, e.key, e.hit), pg_temp.outcome(w, e.key, e.miss)
-    where exists (select from signature s where s.name = w.name and s.parameters && array['filter', e.key])
-  ) o (hit, miss)
+  cross join lateral (select pg_temp.outcome(w, e.key, e.hit), pg_temp.outcome(w, e.key, e.miss) offset 0) o (hit, miss)
   where (o.hit, o.miss) <> (wanted.hit, replace(wanted.hit, 'some', 'none'))
 ), '{}', format('%s(%s): %s', w.name, format(w.arguments, 'filter'), coalesce(w.measure, 'changed tasks')))
 from way w;

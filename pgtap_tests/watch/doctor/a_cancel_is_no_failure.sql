@@ -9,7 +9,8 @@ select pg_temp.afresh(1500, '{a,b,c}');
 select c.done from rdq.start_run('cancel', task_ids => array(select d.task_id from rdq.due d), max_tasks => 10000) c;
 select is(pg_temp.found('q'), null, 'the doctor says nothing of cancelled tasks');
 select is_empty($$ select * from rdq.dead_letter_trends(group_by => 'queue') $$, 'they are no trend');
-select is((t.count, t.growing)::text, '(1500,f)', 'unless one asks for them') from rdq.dead_letter_trends(dead_reason => 'CANCELLED', group_by => 'queue') t;
+select is((t.count, t.growing)::text, '(1500,f)', 'unless one asks for them')
+from rdq.dead_letter_trends('{"dead_reason": "CANCELLED"}', group_by => 'queue') t;
 select is(bool_or(g.growing), false, 'and their groups do not grow') from rdq.dlq_groups() g;
 
 select rdq.submit('q', 'h', 'x') from generate_series(1, 3);

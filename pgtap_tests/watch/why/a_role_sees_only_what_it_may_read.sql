@@ -1,7 +1,7 @@
 begin;
 \ir ../../helpers/recovery.psql
 \ir ../../helpers/roles.psql
-select plan(22);
+select plan(18);
 
 select pg_temp.create_role(capability, '{q}') from rdq._capabilities();
 select pg_temp.down(503, more => '{"message": "down", "stack": "secret stack"}'), pg_temp.put('z', queue => 'r');
@@ -29,21 +29,9 @@ select is(pg_temp.answer(c, :'letter'), '42501', c || ' may not ask') from unnes
 grant execute on function rdq.why, rdq.why_waiting to rdq_test_worker;
 select is(pg_temp.answer('worker', :'letter'), 'RD003', 'the privilege alone shows no error text');
 
--- As a role whose privileges are those of an earlier release.
-create function pg_temp.by_why_waiting(capability text, id uuid) returns text
-language sql
-return pg_temp.as_role('rdq_test_' || capability, format($$
-  select jsonb_agg(w.detail) from set_config('rdq.why', %L, true) s (id), rdq.why_waiting(s.id::uuid) w
-$$, id));
-
 select pg_temp.answer('viewer', :'letter') as whole \gset
-revoke execute on function rdq.why from rdq_test_viewer;
-select is(pg_temp.by_why_waiting('viewer', :'letter'), :'whole', 'why_waiting passes the whole answer on');
-select is(count(*), 0::bigint, 'once') from rdq.why_waiting(:'letter');
-select is(pg_temp.by_why_waiting('viewer', pg_temp.id('z1')), 'RD003', 'within the role''s queues');
-select is(pg_temp.by_why_waiting('worker', :'letter'), 'RD003', 'and its capability');
 set local transaction_read_only = on;
-select is(pg_temp.by_why_waiting('viewer', :'letter'), :'whole', 'and it writes nothing');
+select is(pg_temp.answer('viewer', :'letter'), :'whole', 'the answer writes nothing');
 
 select * from finish();
 rollback;

@@ -8,7 +8,7 @@ select results_eq(
 );
 select is_empty($$select name from rdq.help where topic is null or (length(summary) between 10 and 76) is not true$$,
   'each has a topic and a short summary');
-select is_empty($$select name from rdq.help where name in ('redrive_where()', 'purges', '_bury()')$$, 'older and private ones are left out');
+select is_empty($$select name from rdq.help where name in ('_run_totals', '_bury()')$$, 'private ones are left out');
 select is((select count(*) from rdq.help where name in ('causes', 'causes()')), 2::bigint, 'a view and a function may share a name');
 select is(
   array(select name collate "default" from rdq.help where name like 'call %'), '{call work()}', 'a procedure is shown as it is called'
