@@ -51,9 +51,7 @@ _OWN_ACTIONS: Final = (
     "purge_audit",
     "purge_batch",
     "purge_many",
-    "purge_where",
     "redrive",
-    "redrive_lane",
     "redrive_where",
     "regroup",
     "reset",
@@ -84,7 +82,10 @@ _RUN_ACTIONS: Final = {
     f"{event}_{verb}"
     for event in ("start", "pause", "resume", "cancel")
     for verb in ("redrive", "cancel", "archive", "restore", "purge")
-} - {"start_redrive"}  # which has the released name redrive_where
+} - {"start_redrive"}  # which the audit calls redrive_where
 
-AUDIT_ACTIONS: Final = tuple(sorted({*_OWN_ACTIONS, *_RUN_ACTIONS}))
+STORED_ACTIONS: Final = ("purge_where", "redrive_lane")
+"""No function records these, but an audit may have such rows."""
+
+AUDIT_ACTIONS: Final = tuple(sorted({*_OWN_ACTIONS, *_RUN_ACTIONS, *STORED_ACTIONS}))
 """Everything that the audit records: what people did, and what rdq did by itself."""

@@ -104,4 +104,4 @@ OF_TRENDS: Final = (
     *("queue", "handler", "error_type", "error_class", "dead_reason", "fingerprint"),
     *("fingerprints", "since", "until"),
 )
-"""What ``rdq.dead_letter_trends`` takes. The counts of deaths have no other columns."""
+"""The keys for ``rdq.dead_letter_trends``: the counts of deaths have no other columns."""

@@ -6,7 +6,12 @@ from typing import get_args
 import pytest
 
 from rdq_admin.operations.runs import VERBS
-from rdq_runner.database.enumerations import AUDIT_ACTIONS, DEAD_REASONS, REDRIVE_STATES
+from rdq_runner.database.enumerations import (
+    AUDIT_ACTIONS,
+    DEAD_REASONS,
+    REDRIVE_STATES,
+    STORED_ACTIONS,
+)
 from rdq_runner.schema import schema_files
 from rdq_runner.tasks.outcomes import ErrorClass
 from tests.conftest import Connection
@@ -42,4 +47,4 @@ def test_every_action_that_the_audit_records_can_be_chosen() -> None:
     named = {*re.findall(r"'(\w+)'", functions)}
     named |= {f"{event}_{verb}" for event in named for verb in VERBS}
     named |= {f"{verb}_many" for verb in VERBS}
-    assert {*AUDIT_ACTIONS} - named == set()
+    assert {*AUDIT_ACTIONS} - named <= {*STORED_ACTIONS}

@@ -183,7 +183,7 @@ def scene(
 
 def sql_of(stderr: str) -> str:
     """Return the SQL statements in the output."""
-    return "\n".join(re.findall(r"^(?:select|set) .*?;$", stderr, re.MULTILINE | re.DOTALL))
+    return "\n".join(re.findall(r"^(?:select|set|with) .*?;$", stderr, re.MULTILINE | re.DOTALL))
 
 
 def test_every_command_is_tested_here() -> None:

@@ -26,7 +26,7 @@ def test_tasks_from_a_list_can_be_redriven_and_purged(rdq: Rdq, dead: Dead) -> N
 
 
 def test_the_pace_of_a_redrive_can_be_changed_and_lifted(rdq: Rdq, dead: Dead) -> None:
-    dead.letters(3)
+    dead.letters(30)
     run = answer(rdq, "dlq redrive --all --per-second 0.001 --yes")["run_id"]
     assert answer(rdq, f"runs alter {run} --per-second 5")["options"]["per_second"] == 5
     assert "per_second" not in answer(rdq, f"runs alter {run} --unpaced")["options"]

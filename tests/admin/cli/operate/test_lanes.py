@@ -177,4 +177,5 @@ def test_the_advice_can_be_pasted_whatever_the_name_of_the_lane(rdq: Rdq, db: Co
         assert all(line.isprintable() for line in lines)
         script = lines[-1].replace("rdq-runner", r"printf '%s\0'")
         rdq(*subprocess.check_output(["bash", "-c", script]).decode().split("\0")[:-1])
-        assert json.loads(rdq("task", "why", task_id, "--jsonl").stdout)["code"] == "no_runner"
+        reasons = json.loads(rdq("task", "why", task_id, "--json").stdout)
+        assert [reason["code"] for reason in reasons] == ["no_runner", "ready"]

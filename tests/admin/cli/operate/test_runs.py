@@ -41,7 +41,7 @@ def test_a_redrive_that_asks_starts_slowly(
         terminal.expect("with slow start? [y/N]")
         terminal.type("y")
         assert terminal.ended() == 0
-    assert "10 of 30 sent" in terminal.output
+    assert f"10 of 30 {'made due' if 'retry' in command else 'sent'}" in terminal.output
     assert sent(db) == [10]
 
 
@@ -187,6 +187,22 @@ def test_a_state_selects_the_archive_and_other_ids_are_counted(rdq: Rdq, dead: D
     rdq("dlq", "archive", first)
     assert answer(rdq, "dlq purge --all --state archived --yes")["done"] == 1
     assert dead.count() == 1
+
+
+@pytest.mark.parametrize("verb", ["purge", "archive"])
+def test_a_script_that_clears_the_rest_spares_what_its_redrive_has_yet_to_send(
+    rdq: Rdq, dead: Dead, verb: str
+) -> None:
+    dead.letters(30, error_type="Mended")
+    dead.letters(5)
+    rdq("dlq", "redrive", "--error-type", "Mended", "--yes")
+    preview = answer(rdq, f"dlq {verb} --all --dry-run", exits=3)
+    assert (preview["matched"], preview["left_out"]) == (5, {"redriving": 20})
+    done = rdq("dlq", verb, "--all", "--yes")
+    assert "has yet to send" in done.stderr
+    assert done.stdout == f"the {verb} is DONE\n5 of 5 {verb}d\nleft out: 20 redriving\n"
+    assert answer(rdq, f"dlq {verb} --all --yes", exits=4)["left_out"] == {"redriving": 20}
+    assert dead.count() == 20
 
 
 def test_expected_holds_a_purge_to_a_number(rdq: Rdq, dead: Dead) -> None:
