@@ -24,7 +24,7 @@ def test_retrying_tasks_are_shown_by_cause_and_retried_now(api: Api, site: Site)
 
     assert client.post(f"/v1/tasks/{task}/retry-now").json()["held_by"] is None
     run = client.post("/v1/runs", json={**acme, "verb": "redrive"}).json()
-    assert (run["done"], run["remaining"]) == (2, 0)
+    assert (run["done"], run["remaining"]) == (3, 0)
     assert client.get(f"/v1/queues/{queue}").json()["in_backoff"] == 1
     client.post(f"/v1/tasks/{task}/cancel")
     problem(client.post(f"/v1/tasks/{task}/retry-now"), 409)

@@ -243,7 +243,7 @@ def test_a_halted_redrive_names_the_tasks_that_wait_for_a_retry(console: Api) ->
     failed = incident.value("""
         select array_agg(c.task_id::text)
         from rdq.claim(array[%s], 'test', 100) c,
-          rdq.fail(c.task_id, c.claim_token, 'KeyError', 'KeyError', retry_after => '90 minutes')""")
+          rdq.fail(c.task_id, c.claim_token, 'KeyError', 'KeyError', retry_after => '1 hour')""")
     tick = "select rdq.tick()"
     wait_until(lambda: console.site.value(tick) and incident.runs("state") == [("HALTED",)])
     page, setback = ada.get(path), "10 of 10 failed again: KeyError, the same cause"
