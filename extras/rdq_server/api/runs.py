@@ -44,7 +44,7 @@ async def start_run(call: Call, body: NewRun, headers: RequestKey) -> Response:
     return answer(started, 202, location=call.url(f"/runs/{started.run_id}"))
 
 
-@route("GET", "/runs", paged(Page[runs.RunSummary]), errors=[404, 429])
+@route("GET", "/runs", paged(Page[Run]), errors=[404, 429])
 async def list_runs(call: Call, query: runs.RunQuery) -> Response:
     """List the runs, newest first."""
     return await listing(call, runs.listed(query), query)

@@ -80,8 +80,8 @@ class RunPreview(Struct):
     seen_at: Time
 
 
-class RunSummary(Struct):
-    """A row of `rdq.runs`, with the name of the cause that its filter selects."""
+class Run(Struct):
+    """The row of `rdq.run_status`. `patch` is JSON text, and only inspectors get it."""
 
     run_id: UUID
     verb: str
@@ -99,11 +99,6 @@ class RunSummary(Struct):
     began_at: Time
     finished_at: Time | None
     cause: str | None
-
-
-class Run(RunSummary):
-    """The row of `rdq.run_status`. `patch` is JSON text, and only inspectors get it."""
-
     state_code: str | None
     state_reason: str | None
     remaining: int
@@ -159,9 +154,9 @@ async def start(client: Client, run: NewRun) -> Run:
     return await status(client, started["run_id"])
 
 
-def listed(query: RunQuery) -> Listing[RunSummary]:
+def listed(query: RunQuery) -> Listing[Run]:
     """List runs, newest first."""
-    return Listing(RunSummary, partial(runs.listed, query.verb or (), query.state or ()), "run_id")
+    return Listing(Run, partial(runs.statuses, query.verb or (), query.state or ()), "run_id")
 
 
 def tasks(run_id: UUID) -> Listing[RunTask]:

@@ -31,7 +31,6 @@ SOURCES: dict[type[msgspec.Struct], str] = {
     dead_letters.Bucket: "dlq_timeline()",
     dead_letters.Trend: "dead_letter_trends()",
     runs.RunPreview: "preview_run(null)",
-    runs.RunSummary: "runs, rdq.cause_name(filter) as cause",
     runs.Run: "run_status(null)",
     runs.RunTask: "run_tasks(null)",
     runs.Reverted: "revert_run(null)",

@@ -60,7 +60,7 @@ def test_each_verb_does_what_its_preview_showed(site: Site, client: httpx.Client
             (task_id, "done", after) for task_id in chosen
         }
         [listed] = client.get("/v1/runs", params={"verb": verb, "max_rows": 1}).json()["items"]
-        assert listed.items() <= client.get(place).json().items()
+        assert listed == client.get(place).json()
         audit = client.get("/v1/audit", params={"queue": queue}).json()["items"]
         assert {row["verb"] for row in audit if row["reason"] == verb} - {None} == {verb}
     assert client.get(f"/v1/tasks/{other}").json()["redrive_count"] == 0

@@ -108,4 +108,6 @@ def test_every_answer_about_a_run_is_the_row_of_run_status(api, stub):
     for answer in answers:
         assert answer.json().keys() == {column.name for column in columns}
     response = call("StartRun", verb="redrive", filter={"queue": Incident(api.site, LETTERS).queue})
-    assert MessageToDict(response) == MessageToDict(call("GetRun", run_id=response.run_id))
+    [listed] = call("ListRuns", page_size=1).runs
+    assert listed == call("GetRun", run_id=response.run_id)
+    assert MessageToDict(response) == MessageToDict(listed)
