@@ -47,10 +47,10 @@ def drain(
 
     Histories, order, dedupe keys, pauses, policies of handlers, settings of lanes, open breakers
     and notes move; the audit and trends stay. A dedupe key that is submitted again before its task
-    has arrived runs twice. A drain refuses to start if the nodes' settings or producers' grants
-    differ, if a redrive or purge is unfinished, or if a broker's letters that have not succeeded
-    would have to move. Stop their intake, export and purge them, and drain; then import them on the
-    queue's new node, and connect the intake there.
+    has arrived runs twice. A drain refuses to start if the nodes' revisions, settings or producers'
+    grants differ, if a redrive or purge is unfinished, or if a broker's letters that have not
+    succeeded would have to move. Stop their intake, export and purge them, and drain; then import
+    them on the queue's new node, and connect the intake there.
 
     Recovery goes on where the letters arrive, except for those of a 401, 403 or 404, which then
     need a redrive. A recovery that was stopped stays stopped.

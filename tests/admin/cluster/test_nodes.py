@@ -284,16 +284,10 @@ def test_a_drain_refuses_what_it_cannot_carry_before_it_pauses_anything(pair):
     assert ask(pair.a.dsn, PAUSES) == []
 
 
-def test_a_drain_takes_a_checkpoint_only_to_a_node_that_can_store_it(pair):
+def test_a_drain_takes_a_checkpoint_along(pair):
     create(pair)
     letter = bury(pair.a)
     ask(pair.a.dsn, "select rdq.set_checkpoint(%s, '60')", letter)
-    ask(pair.b.dsn, "alter table rdq.saved_value rename to missing")
-    try:
-        with pytest.raises(DrainError, match="would drop checkpoints"):
-            drain(pair.a, [pair.b], None)
-    finally:
-        ask(pair.b.dsn, "alter table rdq.missing rename to saved_value")
     drain(pair.a, [pair.b], None)
     assert value(pair.b.dsn, "select checkpoint from rdq.checkpoint(%s)", letter) == 60
 
