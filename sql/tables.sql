@@ -1,4 +1,4 @@
--- The tables and indexes of rdq, as migrations/ leaves them. This file is for reading; install.sql does not run it.
+-- The tables and indexes of rdq, as an installation leaves them. This file is for reading; install.sql does not run it.
 --
 -- "make tables" writes the statements, and keeps the comments and the order of the tables, which you edit here.
 --
@@ -12,12 +12,6 @@
 --   seq           the position of a task in its lane
 --   fingerprint   a hash that failures with the same cause share
 --   code_version  the version of the worker's code
---
--- Some tables are left out, because they are empty. They remain for calls that are under way during an upgrade, and upgrade/ moves what
--- these write:
---
---   revisions up to 7    redrive_run, redrive_passed, fail_fast, redrive_round, redrive_repeat, purge_run, selection, selected
---   revisions up to 12   incident, told_cause, recovery, recoverable, recovery_inbox
 
 
 -- Queues and their tasks

@@ -114,8 +114,6 @@ HEAVY = (
     "runner/schema/test_guests.py",
     "runner/schema/test_install.py",
     "runner/schema/test_losses.py",
-    "runner/schema/test_overlapping_producers.py",
-    "runner/schema/test_overtaken_run.py",
     "runner/schema/test_prepared.py",
     "runner/schema/test_procedure.py",
     "runner/schema/test_releases.py",

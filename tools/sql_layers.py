@@ -22,7 +22,7 @@ LAYERS: Final = (
     ("brokers/",),
     ("actions/",),
     ("recovery/",),
-    ("upkeep/", "upgrade/adopt"),
+    ("upkeep/",),
     ("handlers/",),
     ("admin/",),
     ("watch/",),
@@ -46,9 +46,6 @@ TABLES: Final = {
     "actions/": "batch run_edit recovery_queue recovery_cause recovery_task",
     "recovery/": "probe_stream",
     "upkeep/": "upkeep_fault",
-    # Retired tables, from which an upgrade takes the rows.
-    "upgrade/adopt.sql": "redrive_run redrive_passed fail_fast redrive_round redrive_repeat "
-    "purge_run selection selected incident told_cause recovery recoverable recovery_inbox",
     "watch/": "queue_count",
 }
 """The lowest layer that may use each table, or its row type."""
@@ -88,7 +85,6 @@ EXCEPTIONS: Final = {
 
 _INCIDENT_FOLDERS: Final = ("incidents/", "recovery/")
 INCIDENT_WRITERS: Final = {
-    "_adopt_incidents": "An upgrade makes incidents of the rows in retired tables.",
     "_reset_tables": "A reset empties every table of work, whichever folder owns it.",
     "_expected_indexes": "It only names the tables whose indexes the doctor checks.",
 }

@@ -67,7 +67,7 @@ ALL_INDEXES: Final = """
     order by t.relname, c.relname
     """
 _INDEX_LIST: Final = """\
--- Indexes: all that the migrations make. "make tables" writes this file; tables.sql explains them.
+-- Indexes: all that an installation has. "make tables" writes this file; tables.sql explains them.
 
 -- Returns each index, with its table and the statement or constraint that makes it.
 -- Every table has one.
@@ -107,12 +107,6 @@ def comments(text: str) -> dict[str, str]:
     return found
 
 
-def retired(text: str) -> set[str]:
-    """Return the tables that the file only names, because they are empty."""
-    lines = re.findall(r"^--   revisions up to \d+ +(.*)", text, flags=re.MULTILINE)
-    return {f"rdq.{name}" for line in lines for name in line.split(", ")}
-
-
 def uncommented(text: str) -> list[str]:
     """Return the tables and indexes that have no comment right above them."""
     return [
@@ -128,7 +122,7 @@ def tables(dsn: str, text: str) -> str:
     with psycopg.connect(dsn) as db:
         db.execute("set local search_path = pg_catalog; set local intervalstyle = postgres")
         options = {f"rdq.{name}": given for name, given in db.execute(TABLES)}
-        names = [name for name in above | options if name in options.keys() - retired(text)]
+        names = [name for name in above | options if name in options]
         return "".join(part for name in names for part in _table(db, name, options[name], above))
 
 

@@ -209,10 +209,10 @@ class Functions:
             cursor.pgresult.clear()  # or the payloads would stay in memory until the next claim
         return rows
 
-    def version(self) -> str:
-        """Return the version of the schema."""
-        [(version,)] = self._rows("select rdq.version()")
-        return str(version)
+    def revision(self) -> int:
+        """Return the revision of the schema."""
+        [(revision,)] = self._rows("select rdq.revision()")
+        return int(revision)
 
     def primary(self) -> float | None:
         """Return what tells this server from any other, or None if the session cannot write."""

@@ -1,25 +1,14 @@
-"""The numbers of this release, and the check that a schema has all that this package calls.
-
-People are shown the package's version and the schema's revision. The text of ``rdq.version()`` is
-neither: released programs compare it, and `named` puts it into words.
-"""
+"""The numbers of this release, and the check that a schema has all that this package calls."""
 
 import importlib.metadata
-import re
 from typing import Final
 
 import psycopg
 
 from rdq_runner.database.functions import Functions
 
-KNOWN_SCHEMA: Final = "0.2"
-"""Begins every ``rdq.version()``, because the runners of 0.2.0 accept no other."""
-
 REVISION: Final = 41
 """The revision of this package's schema, which ``make release`` raises. Higher ones serve too."""
-
-NEEDED_SCHEMA: Final = f"{KNOWN_SCHEMA}.{REVISION}"
-"""What ``rdq.version()`` returns at that revision."""
 
 FRONT: Final = "this is the front of a cluster, which only takes submits in SQL: connect to a node"
 
@@ -50,35 +39,27 @@ def check_schema(rdq: Functions, *, only_submits: bool = False) -> None:
     :raises SchemaError: it is not.
     """
     try:
-        version = rdq.version()
-    except (psycopg.errors.InvalidSchemaName, psycopg.errors.UndefinedFunction) as error:
+        revision = rdq.revision()
+    except psycopg.errors.InvalidSchemaName as error:
         raise SchemaError("there is no rdq in this database: run rdq-runner migrate") from error
+    except psycopg.errors.UndefinedFunction as error:
+        raise _too_old("no revision") from error
     if not only_submits and rdq.is_front():
         raise FrontError(FRONT)
-    require_schema(version)
+    require_revision(revision)
 
 
-def require_schema(version: str) -> None:
-    """Check what ``rdq.version()`` has returned.
+def require_revision(revision: int) -> None:
+    """Check what ``rdq.revision()`` has returned.
 
     :raises SchemaError: the schema is older than this package.
     """
-    if ordinal(version) < ordinal(NEEDED_SCHEMA):
-        raise SchemaError(
-            f"the schema rdq has {named(version)}, this package needs revision {REVISION} or newer:"
-            " run rdq-runner migrate"
-        )
+    if revision < REVISION:
+        raise _too_old(f"revision {revision}")
 
 
-def named(version: str | None) -> str:
-    """Put what ``rdq.version()`` has returned into words. Up to 0.2.1, it told no revision."""
-    number = (version or "").removeprefix(f"{KNOWN_SCHEMA}.")
-    if number.isdecimal() and int(number) > 1:
-        return f"revision {number}"
-    return f"version {version}" if version else "nothing"
-
-
-def ordinal(version: str) -> tuple[tuple[int, ...], bool, int]:
-    """Return a sort key for versions. As in PEP 440, 1.0.dev1 comes before 1.0."""
-    release, dev, number = version.partition(".dev")
-    return tuple(map(int, re.findall(r"\d+", release))), not dev, int(number or 0)
+def _too_old(found: str) -> SchemaError:
+    return SchemaError(
+        f"the schema rdq has {found}, this package needs revision {REVISION} or newer:"
+        " run rdq-runner migrate"
+    )

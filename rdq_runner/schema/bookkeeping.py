@@ -3,10 +3,6 @@
 The same database can be upgraded by ``rdq-runner migrate`` and by ``yoyo apply``, so yoyo's tables
 are here too, in version 2 of their format. yoyo's own code cannot write them for us: it changes
 settings of the session, which behind a pooler reach other clients.
-
-Applications of 0.2.0 may call its ``migrate`` at every start. That refuses a schema if yoyo's table
-has a step that it does not know, or if ``loaded.files`` is not its hash. So later steps are only in
-the table ``step``, and the hash of later functions is in ``loaded.own_files``.
 """
 
 import hashlib
@@ -21,8 +17,6 @@ from rdq_runner.schema.schema_files import Step
 BOOKKEEPING: Final = "rdq_migrations"
 RECORDS: Final = ("_yoyo_version", "_yoyo_migration", "_yoyo_log", "yoyo_lock", "step", "loaded")
 """The tables of that schema."""
-
-_FILES_OF_0_2_0: Final = "61cf3f6cd7c0c49a0b93267c52e54e4e76670ba45f05deeb434ce226f69c2976"
 
 # Each table has a key. Without one, a publication of all tables forbids deletes.
 _TABLES: Final = """
@@ -61,7 +55,7 @@ begin
   create table if not exists step (id text primary key, sha256 text not null);
   create table if not exists loaded (files text not null, objects text not null);
   if not exists (select from pg_index i where i.indrelid = 'loaded'::regclass) then
-    alter table loaded add primary key (files), add column own_files text;
+    alter table loaded add primary key (files);
   end if;
 end
 $$"""
@@ -100,12 +94,11 @@ class Bookkeeping:
     def record(self, steps: Iterable[Step]) -> None:
         """Record steps as applied, as their files are now."""
         for step in steps:
-            if step.is_base:
-                self._db.execute(
-                    "insert into _yoyo_migration values (%s, %s, now() at time zone 'UTC')"
-                    " on conflict do nothing",
-                    [sha256(step.id), step.id],
-                )
+            self._db.execute(
+                "insert into _yoyo_migration values (%s, %s, now() at time zone 'UTC')"
+                " on conflict do nothing",
+                [sha256(step.id), step.id],
+            )
             self._db.execute(
                 "insert into step values (%s, %s)"
                 " on conflict (id) do update set sha256 = excluded.sha256",
@@ -118,14 +111,15 @@ class Bookkeeping:
 
     def has_functions(self) -> bool:
         """Whether the functions and views are those of this package, and nobody changed them."""
-        query = f"select from loaded where own_files = %s and objects = ({_OBJECTS})"
+        query = f"select from loaded where files = %s and objects = ({_OBJECTS})"
         return self._db.execute(query, [_files()]).rowcount > 0
 
     def record_functions(self) -> None:
         """Record that the functions of this package were loaded."""
-        self._db.execute("delete from loaded")
-        statement = f"insert into loaded values (%s, ({_OBJECTS}), %s)"
-        self._db.execute(statement, [_FILES_OF_0_2_0, _files()])
+        # A logical subscriber has written the same key, so an insert would stop its replication.
+        update = f"update loaded set files = %s, objects = ({_OBJECTS})"
+        if not self._db.execute(update, [_files()]).rowcount:
+            self._db.execute(f"insert into loaded values (%s, ({_OBJECTS}))", [_files()])
 
     def yoyo_process(self) -> int | None:
         """Return the process id of a ``yoyo apply`` that runs or was killed."""

@@ -7,7 +7,7 @@ in its transaction, with its role and its driver.
 from itertools import groupby
 from typing import Final
 
-from rdq_runner.database.version import NEEDED_SCHEMA
+from rdq_runner.database.version import REVISION
 from rdq_runner.schema import schema_files
 from rdq_runner.schema.bookkeeping import BOOKKEEPING
 
@@ -22,7 +22,7 @@ declare
     then '{{}}' else '{{"transaction_timeout": "0"}}' end::jsonb;
   theirs constant jsonb :=
     (select jsonb_object_agg(name, current_setting(name)) from jsonb_object_keys(ours) name);
-  installed text := '0';
+  installed integer := 0;
   detail text;
   hint text;
 begin
@@ -32,15 +32,12 @@ begin
   -- A role that may not ask goes on to the first file, which names the owner.
   if exists (
     select from pg_proc p
-    where p.pronamespace = to_regnamespace('rdq') and p.proname = 'version' and p.pronargs = 0
+    where p.pronamespace = to_regnamespace('rdq') and p.proname = 'revision' and p.pronargs = 0
       and has_schema_privilege(p.pronamespace, 'usage') and has_function_privilege(p.oid, 'execute')
   ) then
-    installed := rdq.version();
+    installed := rdq.revision();
   end if;
-  -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
-  if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('{version}', 'dev', '-1.') || '.0', '.')::integer[]
-  then
+  if installed < {revision} then
     set local rdq.upgrade_tables = '{{{tables}}}';
     set local rdq.upgrade_functions = on;
     {files}
@@ -86,7 +83,7 @@ def install_statement() -> str:
     files.append(_execute(*schema_files.functions().values()))
     return _STATEMENT.format(
         lock=BOOKKEEPING,
-        version=NEEDED_SCHEMA,
+        revision=REVISION,
         tables=",".join(table for step in steps if not step.marker for table in step.tables),
         files="\n    ".join(files),
     )

@@ -1,14 +1,15 @@
 """Installs and upgrades the schema: first new steps of migrations/, then all functions of sql/.
 
-An installation, and an upgrade from 0.1.0, is one transaction. From 0.2.0 on, each step is a
-transaction of its own, so that it locks one table at most, and the functions are the last one. If
-the process dies in between, the old functions go on working, and the next migration does the rest.
+An installation is one transaction, and so is an upgrade from before the last release. From the last
+release on, each step is a transaction of its own, so that it locks one table at most, and the
+functions are the last one. If the process dies in between, the old functions go on working, and the
+next migration does the rest.
 ``sql/upgrade/begin.sql`` has the rules that make this safe beside running work.
 """
 
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -16,7 +17,7 @@ import psycopg
 from psycopg import errors, sql
 
 from rdq_runner.database import conninfo
-from rdq_runner.database.version import NEEDED_SCHEMA, named, ordinal
+from rdq_runner.database.version import REVISION
 from rdq_runner.schema import locks, schema_files, timeouts
 from rdq_runner.schema.bookkeeping import BOOKKEEPING, Bookkeeping, sha256
 from rdq_runner.schema.owner import naming_the_owner
@@ -107,7 +108,6 @@ def migrate(
         migration = _Migration(dsn, db, lock_timeout_seconds, wait_seconds, report, reload)
         while (result := migration.advance()) is None:
             pass
-        migration.refresh_roles()
         return result
 
 
@@ -121,7 +121,6 @@ class _Migration:
     reload: bool
     steps: list[Step] = field(default_factory=schema_files.steps)
     applied: list[str] = field(default_factory=list)
-    has_unlocked_access: bool = False
 
     def advance(self) -> MigrationReport | None:
         """Commit the next transaction, and return the report if it was the last one."""
@@ -156,19 +155,13 @@ class _Migration:
                 reason = f"{error} ended the build of an index"
             except errors.DependentObjectsStillExist as error:
                 raise errors.DependentObjectsStillExist(
-                    "the upgrade has to replace something that objects of yours depend on; drop"
-                    f" them, and create them again afterwards:\n{error.diag.message_detail}"
+                    "the upgrade drops something that objects of yours depend on; rdq works as"
+                    " before. Drop these, migrate, and create them again, with the successors that"
+                    f" the changelog names:\n{error.diag.message_detail}"
                 ) from error
             self.applied = done
             self.report(f"{reason}: trying again")
             time.sleep(0.2)
-
-    def refresh_roles(self) -> None:
-        """Convert the access that the load has left for old calls. If this fails, a tick does."""
-        with suppress(psycopg.Error), self.db.transaction():
-            self.db.execute(_SETTINGS)
-            self._set("lock_timeout", "1ms")
-            self.db.execute("select rdq._refresh_roles()")
 
     def _take_turn(self) -> Bookkeeping:
         """Wait for other migrations, and keep them out until the transaction ends."""
@@ -199,7 +192,8 @@ class _Migration:
         if not tables & _created(self.steps):
             self._begin_anew(records, is_front="spread" in tables)
         steps, hashes, version = self.steps, records.applied(), self._version()
-        if ordinal(version or "") > ordinal(NEEDED_SCHEMA) or hashes.keys() - {s.id for s in steps}:
+        revision = installed_revision(self.db)
+        if revision > REVISION or hashes.keys() - {step.id for step in steps}:
             self.report("the schema is newer than this package, and serves it too")
             return self._result(version, ())
         pending = [step for step in steps if step.id not in hashes]
@@ -212,12 +206,9 @@ class _Migration:
                 " left and may hold tasks; nothing was changed. Restore rdq from a backup. To give"
                 " up its tasks instead, run rdq-runner uninstall, and then migrate"
             )
-        if pending and not pending[0].is_base and version and not version.startswith("0.1."):
-            if "access" in pending[0].tables and not self.has_unlocked_access:
-                self._unlock_access()
-            else:
-                self._apply_alone(pending[0])
-                records.record(pending[:1])
+        if pending and not pending[0].is_base and revision >= schema_files.last_release():
+            self._apply_alone(pending[0])
+            records.record(pending[:1])
             return None
         if pending or self.reload or not records.has_functions():
             with self._changing([table for step in pending for table in step.tables], True):
@@ -276,12 +267,6 @@ class _Migration:
         yield
         self._set("role", role)
 
-    def _unlock_access(self) -> None:
-        name = schema_files.UNLOCK_ACCESS
-        with self._changing([], False):
-            self._run(f"sql/{name}", schema_files.text(name))
-        self.has_unlocked_access = True
-
     def _apply_alone(self, step: Step) -> None:
         if not step.indexes:
             self._outwait_users(step)
@@ -315,6 +300,9 @@ class _Migration:
             ) from error
 
     def _apply(self, step: Step) -> None:
+        for name in step.indexes:
+            if _is_valid(self.db, name) is False:
+                self.db.execute(sql.SQL("drop index {}").format(sql.Identifier("rdq", name)))
         self._run(f"migrations/{step.id}.sql", step.text)
         self.applied.append(step.id)
 
@@ -346,19 +334,39 @@ class _Migration:
         return self.db.execute(query.encode()).fetchall()[0][0]
 
 
-def _build_concurrently(db: psycopg.Connection[Any], name: str, statement: str) -> None:
-    """Create an index without blocking writes. A build that was interrupted leaves it invalid."""
+def installed_revision(db: psycopg.Connection[Any]) -> int:
+    """Return the revision of the schema; 0 if there is none, as before rdq 0.3.0."""
+    if not db.execute("select where to_regprocedure('rdq.revision()') is not null").rowcount:
+        return 0
+    return int(db.execute("select rdq.revision()").fetchall()[0][0])
+
+
+def named(version: str | None) -> str:
+    """Put what ``rdq.version()`` has returned into words. Up to 0.2.1, it told no revision."""
+    number = (version or "").removeprefix("0.2.")
+    if number.isdecimal() and int(number) > 1:
+        return f"revision {number}"
+    return f"version {version}" if version else "nothing"
+
+
+def _is_valid(db: psycopg.Connection[Any], index: str) -> bool | None:
+    """Return None if there is no such index. A build that was interrupted leaves it invalid."""
     query = "select indisvalid from pg_index where indexrelid = to_regclass(%s)"
-    found = db.execute(query, [f"rdq.{name}"]).fetchone()
-    if found == (True,):
-        return
-    if found:
+    found = db.execute(query, [f"rdq.{index}"]).fetchone()
+    return bool(found[0]) if found else None
+
+
+def _build_concurrently(db: psycopg.Connection[Any], name: str, statement: str) -> None:
+    """Create an index without blocking writes."""
+    is_valid = _is_valid(db, name)
+    if is_valid is False:
         db.execute(sql.SQL("drop index concurrently {}").format(sql.Identifier("rdq", name)))
-    db.execute(statement.replace("index", "index concurrently", 1).encode())
+    if not is_valid:
+        db.execute(statement.replace("index", "index concurrently", 1).encode())
 
 
 def _created(steps: Iterable[Step]) -> set[str]:
-    return {table for step in steps for table in step.new_tables}
+    return {table for step in steps for table in step.new_tables} - schema_files.former_tables()
 
 
 def _is_edited(step: Step, recorded: str | None) -> bool:

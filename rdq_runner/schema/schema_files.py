@@ -14,9 +14,6 @@ MIGRATIONS = FOLDER / "migrations"
 BEGIN: Final = "upgrade/begin.sql"
 """Comes first in every transaction that changes the schema. It states the rules for steps."""
 
-UNLOCK_ACCESS: Final = "upgrade/unlock_access.sql"
-"""Is committed before a step that alters rdq.access."""
-
 
 def _has_relation(name: str) -> str:
     return f"to_regclass('rdq.{name}') is not null"
@@ -57,7 +54,7 @@ class Step:
 
     @property
     def is_base(self) -> bool:
-        """Whether it is part of 0.2.0. These steps stop all work, and need the new functions."""
+        """Whether it is part of 0.2.0. Each of these steps may change several tables."""
         return self.id < "0016"
 
     @property
@@ -93,13 +90,26 @@ def functions() -> dict[str, str]:
     return {name: text(name) for name in names if name != BEGIN and not name.startswith("../")}
 
 
+def last_release() -> int:
+    """Return the revision of the last release. An older schema is upgraded in one transaction."""
+    return int(re.findall(r"last_release constant integer := (\d+);", text(BEGIN))[0])
+
+
+def former_tables() -> set[str]:
+    """Return the tables that steps create, and that each installation drops in the end."""
+    statement = text("upgrade/former_tables.sql").partition("drop table")[2].partition(";")[0]
+    return set(re.findall(r"rdq\.(\w+)", statement))
+
+
 def objects() -> set[tuple[str, str]]:
     """Return the kind and name of each object that this or an earlier version creates in rdq."""
     files = [*MIGRATIONS.glob("*.sql"), *SQL.rglob("*.sql")]
     created = {found for file in files for found in _CREATE.findall(file.read_text("utf-8"))}
     former = text("base/own.sql").partition("function rdq._former_names()")[2]
-    names = re.findall(r"\b_\w+", former)
-    return created | {(kind, name) for name in names for kind in ("function", "procedure")}
+    others = re.findall(r"\b(view|type) (\w+)", former)
+    routines = re.findall(r"\b(_\w+|\w+(?=/\d))", former)
+    kinds = ("function", "procedure")
+    return {*created, *others, *((kind, name) for name in routines for kind in kinds)}
 
 
 def script() -> str:

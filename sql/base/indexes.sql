@@ -1,4 +1,4 @@
--- Indexes: all that the migrations make. "make tables" writes this file; tables.sql explains them.
+-- Indexes: all that an installation has. "make tables" writes this file; tables.sql explains them.
 
 -- Returns each index, with its table and the statement or constraint that makes it.
 -- Every table has one.
@@ -81,12 +81,10 @@ as $$
       ('ended_session', 'ended_session_pkey', 'primary key (expires_at, id)'),
       ('endpoint', 'endpoint_pkey', 'primary key (queue, handler)'),
       ('event_target', 'event_target_pkey', 'primary key (queue, setting)'),
-      ('fail_fast', 'fail_fast_pkey', 'primary key (redrive_id)'),
       ('gate', 'gate_open', 'create index gate_open on rdq.gate (queue) where open_until is not null'),
       ('gate', 'gate_pkey', 'primary key (lane_id)'),
       ('gate_spill', 'gate_spill_pkey', 'primary key (lane_id, version)'),
       ('horizon', 'horizon_pkey', 'primary key (era, announced_at)'),
-      ('incident', 'incident_pkey', 'primary key (queue, kind, fingerprint, lane)'),
       ('incident_lock', 'incident_lock_pkey', 'primary key (queue)'),
       ('incident_log', 'incident_log_by_cause',
         'create index incident_log_by_cause on rdq.incident_log (fingerprint, queue, kind) where fingerprint '
@@ -155,26 +153,9 @@ as $$
       ('probe_stream', 'probe_stream_by_time',
         'create index probe_stream_by_time on rdq.probe_stream (queue, probe_at)'),
       ('probe_stream', 'probe_stream_pkey', 'primary key (stream_id)'),
-      ('purge_run', 'purge_run_open',
-        'create index purge_run_open on rdq.purge_run (began_at) where state = ''RUNNING'''),
-      ('purge_run', 'purge_run_pkey', 'primary key (purge_id)'),
       ('queue', 'queue_pkey', 'primary key (queue)'),
       ('queue_count', 'queue_count_pkey', 'primary key (counted_at)'),
       ('queue_setting', 'queue_setting_pkey', 'primary key (queue, setting)'),
-      ('recoverable', 'recoverable_by_age', 'create index recoverable_by_age on rdq.recoverable (queue, since)'),
-      ('recoverable', 'recoverable_in_turn',
-        'create index recoverable_in_turn on rdq.recoverable (recovery_id, tried_at, lot)'),
-      ('recoverable', 'recoverable_pkey', 'primary key (task_id)'),
-      ('recovery', 'recovery_active',
-        'create index recovery_active on rdq.recovery (queue, state) where state <> ''RESTING'''),
-      ('recovery', 'recovery_by_cause',
-        'create index recovery_by_cause on rdq.recovery (queue, fingerprint, state, probe_at)'),
-      ('recovery', 'recovery_by_destination',
-        'create index recovery_by_destination on rdq.recovery (destination, refused_at)'),
-      ('recovery', 'recovery_down',
-        'create index recovery_down on rdq.recovery (destination, failed_at) where is_down and state = '
-        '''RESTING'''),
-      ('recovery', 'recovery_pkey', 'primary key (recovery_id)'),
       ('recovery_cause', 'recovery_cause_by_lift',
         'create index recovery_cause_by_lift on rdq.recovery_cause (queue, lifted_at) where probe_at is not '
         'null'),
@@ -182,7 +163,6 @@ as $$
         'create index recovery_cause_by_time on rdq.recovery_cause (queue, probe_at) where probe_at is not '
         'null'),
       ('recovery_cause', 'recovery_cause_pkey', 'primary key (queue, fingerprint)'),
-      ('recovery_inbox', 'recovery_inbox_pkey', 'primary key (queue, at, task_id)'),
       ('recovery_queue', 'recovery_queue_pkey', 'primary key (queue)'),
       ('recovery_task', 'recovery_task_by_age',
         'create index recovery_task_by_age on rdq.recovery_task (queue, since)'),
@@ -192,17 +172,6 @@ as $$
       ('recovery_task', 'recovery_task_by_turn',
         'create index recovery_task_by_turn on rdq.recovery_task (incident_id, due_at, lot)'),
       ('recovery_task', 'recovery_task_pkey', 'primary key (task_id)'),
-      ('redrive_passed', 'redrive_passed_pkey', 'primary key (redrive_id, task_id)'),
-      ('redrive_repeat', 'redrive_repeat_pkey', 'primary key (redrive_id, failed_at, task_id)'),
-      ('redrive_round', 'redrive_round_pkey', 'primary key (redrive_id)'),
-      ('redrive_run', 'redrive_run_by_request',
-        'create unique index redrive_run_by_request on rdq.redrive_run (request_hash) where request_hash is '
-        'not null'),
-      ('redrive_run', 'redrive_run_by_time',
-        'create index redrive_run_by_time on rdq.redrive_run (began_at, redrive_id)'),
-      ('redrive_run', 'redrive_run_open',
-        'create index redrive_run_open on rdq.redrive_run (began_at) where settled_at is null'),
-      ('redrive_run', 'redrive_run_pkey', 'primary key (redrive_id)'),
       ('redriven', 'redriven_extra',
         'create index redriven_extra on rdq.redriven (recovery_id) where recovery_id is not null and outcome '
         'is null'),
@@ -223,8 +192,6 @@ as $$
       ('run_edit', 'run_edit_pkey', 'primary key (run_id, task_id)'),
       ('runner', 'runner_pkey', 'primary key (runner)'),
       ('saved_value', 'saved_value_pkey', 'primary key (task_id, kind)'),
-      ('selected', 'selected_pkey', 'primary key (selection_id, dead_at, task_id)'),
-      ('selection', 'selection_pkey', 'primary key (selection_id)'),
       ('source', 'source_pkey', 'primary key (queue)'),
       ('spared', 'spared_pkey', 'primary key (queue, at)'),
       ('stack', 'stack_pkey', 'primary key (key, copy)'),
@@ -238,7 +205,6 @@ as $$
       ('task', 'task_pkey', 'primary key (id)'),
       ('token', 'token_pkey', 'primary key (id)'),
       ('token_use', 'token_use_pkey', 'primary key (id)'),
-      ('told_cause', 'told_cause_pkey', 'primary key (queue, fingerprint, lane_id)'),
       ('trip', 'trip_by_content',
         'create index trip_by_content on rdq.trip (digest, presumed, claimed_at) where letter_id is null'),
       ('trip', 'trip_by_digest',

@@ -8,8 +8,9 @@
 --   moved    copied by a dump, logical replication or pg_upgrade. The server's id or the xmin then differs from the
 --            stamp. A physical copy, such as a standby, keeps both, as it keeps the OIDs of the roles.
 --   unbound  a moved row whose role was not found. Its role_oid is null, and it never applies again.
---   old row  one that a revision up to 34 has written. It has no stamp, and its role is in the column "role", until a
---            tick converts it. In every other row that column names no role, so that a restore needs none.
+--   old row  one that a revision up to 34 has written. It has no stamp, and its role is in the column "role". The
+--            upgrade converts it, but on a logical subscriber only the first tick after the cut-over does. In every
+--            other row that column names no role, so that a restore needs none.
 
 -- Returns the role with this name, or null if there is none.
 create or replace function rdq._role(name text) returns regrole
@@ -106,10 +107,8 @@ begin
 end
 $$;
 
--- Brings rdq.access and rdq.token up to date with the server's roles, unless another session is changing access. An
--- upgrade passes keeps_old, which leaves old rows unconverted, because calls of a revision up to 34 may still be under
--- way, and read them.
-create or replace function rdq._refresh_roles(keeps_old boolean default false) returns void
+-- Brings rdq.access and rdq.token up to date with the server's roles, unless another session is changing access.
+create or replace function rdq._refresh_roles() returns void
 language plpgsql
 as $$
 declare
@@ -129,14 +128,14 @@ begin
   if not (rdq._sees_subscriptions() and exists (select from rdq._subscriptions('rdq.access')))
     and rdq._try_mutex('rdq.access')
   then
-    perform rdq._refresh_access(here, keeps_old);
-    perform rdq._refresh_tokens(here, keeps_old);
+    perform rdq._refresh_access(here);
+    perform rdq._refresh_tokens(here);
   end if;
 end
 $$;
 
 -- Does the work of _refresh_roles() for rdq.access.
-create or replace function rdq._refresh_access(here text, keeps_old boolean) returns void
+create or replace function rdq._refresh_access(here text) returns void
 language plpgsql
 as $$
 declare
@@ -145,11 +144,8 @@ begin
   for was in
     with stale as (
       delete from rdq.access a
-      where (
-          rdq._is_stale_role(a.role_oid, a.rolname, a.stamp, rdq._stamp(here, a.xmin))
-          or rdq._is_regranted(a.role_oid, a.capability, a.has_functions)
-        )
-        and not (keeps_old and a.stamp is null and not rdq._is_inherited(a.role, a.capability, a.queues, a.xmin))
+      where rdq._is_stale_role(a.role_oid, a.rolname, a.stamp, rdq._stamp(here, a.xmin))
+        or rdq._is_regranted(a.role_oid, a.capability, a.has_functions)
       returning a.*, a.xmin
     )
     -- is_moved is null for an old row.
@@ -222,7 +218,7 @@ language sql stable
 return jsonb_build_object('role', quote_ident(role_name), 'capability', capability, 'queues', queues);
 
 -- Does the work of _refresh_roles() for rdq.token. Skips the tokens that are locked.
-create or replace function rdq._refresh_tokens(here text, keeps_old boolean) returns void
+create or replace function rdq._refresh_tokens(here text) returns void
 language plpgsql
 as $$
 declare
@@ -234,7 +230,6 @@ begin
     select t as token, t.xmin, (t.stamp <> rdq._stamp(here, t.xmin)) is true as is_moved
     from rdq.token t
     where rdq._is_stale_role(t.role_oid, t.role_name, t.stamp, rdq._stamp(here, t.xmin))
-      and not (keeps_old and t.stamp is null)
     for update skip locked
   loop
     was := stale.token;

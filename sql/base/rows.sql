@@ -34,11 +34,6 @@ begin
       error_class text collate "C", error_type text collate "C", message text, stack text, detail jsonb, failed_at timestamptz
     );
 
-    -- Retired in favour of _report_result. Only reports that span an upgrade from revision 24 or earlier use it.
-    create type rdq._answer as (
-      task_id uuid, status text, next_attempt_at timestamptz, dead_reason text, stale boolean, error_class text
-    );
-
     -- A visit: all turns of one lane, merged, after a claim has deleted them (lanes/turn.sql). The columns are
     -- rdq.turn's.
     create type rdq._visit as (

@@ -106,22 +106,6 @@ begin
     create table if not exists rdq_citus.anchor (id integer primary key check (false));
     perform create_distributed_table('rdq_citus.anchor', 'id', colocate_with => 'none', shard_count => 1);
   end if;
-  -- Citus has copied functions of 0.2.0 to the worker nodes, some with EXECUTE for PUBLIC. Objects of the application
-  -- may depend on the copies, so they are not dropped. Instead, PUBLIC loses its rights, and Citus is told to stop
-  -- treating the functions as distributed, so that it makes no more copies.
-  if citus_is_coordinator() and to_regclass('rdq.task') is not null and exists (
-    select from pg_dist_object o where (pg_identify_object(o.classid, o.objid, o.objsubid)).schema = 'rdq'
-  ) then
-    revoke all on all routines in schema rdq from public;
-    -- Once more, because the first REVOKE has made Citus copy the new functions that the old ones call.
-    revoke all on all routines in schema rdq from public;
-    -- Older versions of Citus lack this form of the function, and can unmark only objects that have been dropped.
-    if to_regprocedure('citus_unmark_object_distributed(oid, oid, integer, boolean)') is not null then
-      perform citus_unmark_object_distributed(o.classid, o.objid, o.objsubid, false)
-      from pg_dist_object o
-      where (pg_identify_object(o.classid, o.objid, o.objsubid)).schema = 'rdq';
-    end if;
-  end if;
   perform rdq._propagate_ddl(propagation);
 end
 $$;

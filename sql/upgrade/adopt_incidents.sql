@@ -1,32 +1,22 @@
 -- Adopt incidents: up to revision 12, outages and their recoveries had other tables. This moves their rows into
 -- rdq.incident_record, and leaves notes in rdq.outcome from which the next tick learns of their tasks.
---
--- The upgrade calls _adopt_incidents(), and so does each tick, because a call of the old version that was under way
--- during the upgrade may still write to the old tables.
+-- former_tables.sql then drops these tables.
 
--- Empties the tables in which earlier revisions kept announcements and recoveries.
-create or replace function rdq._adopt_incidents() returns void
-language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
+do $$
 declare
   name text collate "C";
   task_ids uuid[];
   kinds text[];
   senders uuid[];
 begin
+  if to_regclass('rdq.redrive_run') is null then
+    return;
+  end if;
   for name in
     select t.queue from rdq.told_cause t union select i.queue from rdq.incident i union select r.queue from rdq.recovery r
     union select m.queue from rdq.recoverable m union select i.queue from rdq.recovery_inbox i
     union select s.queue from rdq.event_target s where exists (select from rdq.outbox o where o.queue = s.queue and o.setting = 'candidate')
   loop
-    -- Skip a queue that somebody is writing to. A tick of an older revision holds one of the last two locks meanwhile.
-    continue when not rdq._lock_incidents(name)
-      or exists (select from rdq.recovery_queue r where r.queue = name and (rdq._try_lock_recovery(name)).queue is null)
-      or (select not rdq._lock_hook(s) from rdq.event_target s where s.queue = name and s.setting = 'on_event');
     -- 0.3.0 kept only what it had announced, in rdq.incident. Copy that to rdq.told_cause, which is converted below.
     insert into rdq.told_cause (queue, fingerprint, lane_id, lane, cause, handler, task_id, failed_at)
     select name, i.fingerprint, rdq._lane_id(name, coalesce(t.lane, '')), t.lane, i.fingerprint, t.handler, t.id, i.seen_at
@@ -91,5 +81,10 @@ begin
       select i.incident_id from rdq.incident_record i where i.queue = name and i.announced_at is not null
     ));
   end loop;
+  -- These revisions wrote no notes into rdq.outcome. Write some for each queue's latest tasks, so that the first tick
+  -- learns what has been failing.
+  perform rdq._note_again(q.queue, 'SEEN', (rdq._latest_tasks(q.queue, '-infinity', 200)).task_ids)
+  from rdq.queue q
+  where nullif(current_setting('rdq.revision_before'), '')::integer <= 12;
 end
 $$;

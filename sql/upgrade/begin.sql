@@ -1,24 +1,25 @@
 -- Begin: what every way of installing does first. It waits for other installations, and takes all locks.
 --
--- An upgrade runs beside workers and producers of older versions, and none of them may get an error. So:
+-- An upgrade from the last release runs beside its producers, workers and intakes, and none of them may get an error.
+-- From an older release it is one transaction, which locks all tables. The rules for the former:
 --
---   steps only add       A step is a file of migrations/. After 0015, it creates tables, or alters one table, or builds
---                        indexes. The functions of every release since 0.2.0 work on the result, so
---                        "rdq-runner migrate" commits each step by itself.
---   functions stay       A public function keeps its parameters and result, so it is replaced in place, with its
---                        grants, the views on it and the statements prepared for it. A view keeps its columns, and
---                        gains none: a prepared "select *" would fail.
+--   steps only add       A step is a file of migrations/. It creates tables, or alters one table, or builds indexes.
+--                        The functions of the last release work on the result, so "rdq-runner migrate" commits each
+--                        step by itself. No column is dropped, because that would stop a logical subscriber.
+--   the protocol stays   A function that these clients call keeps its parameters and result, and is replaced in place.
+--                        Any other may change or go: prune.sql drops its old form in the same transaction.
 --   old calls finish     A call that began before the commit may call new private functions after it. So a private
---                        function keeps its parameters, result and meaning too, or gets a new name; prune.sql keeps the
---                        old one for a while.
+--                        function that these clients reach keeps its parameters, result and meaning too, or gets a new
+--                        name; prune.sql keeps the old one for a while.
 --   languages stay       A statement looks up a function's language and "security definer" once, but may read its body
---                        later. So no function changes either under its name.
---   the upgrade yields   It takes all its locks before it changes anything, and never waits in a lock's queue while it
---                        holds a lock that blocks a call.
+--                        later. So such a function changes neither under its name.
+--   the upgrade yields   It takes its locks before it changes anything, and never waits for long in a lock's queue
+--                        while it holds a lock that blocks a call.
 --
 -- The caller says what it will change, in two settings: rdq.upgrade_tables lists the tables that its steps alter or
--- index, and rdq.upgrade_functions is on if it loads the functions. If that is on, this file adds the tables of the
--- missing steps of earlier releases by itself.
+-- index, and rdq.upgrade_functions is on if it loads the functions. Later files find the revision that the schema had
+-- in the setting rdq.revision_before, which is empty if rdq was not installed, and that of the last
+-- release in rdq.last_release.
 --
 -- Settings and locks end with the transaction, so all of this works behind a transaction pooler.
 
@@ -64,7 +65,7 @@ begin
   where current_setting('citus.version', true) is not null;
   perform set_config(s.name, 'off', true) from jsonb_object_keys(current_setting('rdq.citus_before')::jsonb) s (name);
 
-  perform set_config('rdq.version_before', '', true);
+  perform set_config('rdq.revision_before', '', true);
   schema_owner := (select pg_get_userbyid(n.nspowner) from pg_namespace n where n.nspname = 'rdq');
   if to_regnamespace('rdq') is null then
     if not has_database_privilege(current_database(), 'create') then
@@ -79,11 +80,14 @@ begin
     raise insufficient_privilege using
       message = format('role "%s" may not change the schema rdq; its owner is "%s"', current_user, schema_owner),
       hint = format('Connect as the owner, or let an administrator run: alter schema rdq owner to %I;', current_user);
+  elsif to_regprocedure('rdq.revision()') is not null then
+    perform set_config('rdq.revision_before', rdq.revision()::text, true);
   elsif to_regprocedure('rdq.version()') is not null then
-    perform set_config('rdq.version_before', rdq.version(), true);
+    -- These releases had no revision. 0.1 counts as 0, and 0.2 as 1.
+    perform set_config('rdq.revision_before', case when rdq.version() like '0.1.%' then '0' else '1' end, true);
   end if;
 
-  -- Remember the present row versions of all functions and views. inventory.sql takes the ones that this transaction
+  -- Remember the present row versions of all functions and views. prune.sql takes the ones that this transaction
   -- writes for rdq's own, and must leave out any that the caller has written earlier in the same transaction.
   perform set_config('rdq.rows_before', array(
     select concat(p.oid, p.ctid) from pg_proc p where p.pronamespace = 'rdq'::regnamespace
@@ -94,20 +98,20 @@ begin
     where c.relnamespace = 'rdq'::regnamespace
   )::text, true);
 
-  -- The upgrade from 0.1.0 drops views and functions. Remember their privileges, which from_0_1.sql grants again.
+  -- A function or view that is dropped and created anew loses its privileges. Remember them for _restore_grants().
   perform set_config('rdq.grants_before', coalesce(jsonb_agg(g), '[]')::text, true)
   from (
-    select c.relname as name, 'select' as privilege, a.grantee, a.is_grantable
+    select c.oid, c.relname as name, 'select' as privilege, a.grantee, a.is_grantable
     from pg_class c
     cross join aclexplode(c.relacl) a
     where c.relnamespace = 'rdq'::regnamespace and c.relkind = 'v' and a.privilege_type = 'SELECT'
-    union
-    select p.proname, 'execute', a.grantee, a.is_grantable
+      and a.grantee not in (0, c.relowner)
+    union all
+    select p.oid, p.proname, 'execute', a.grantee, a.is_grantable
     from pg_proc p
     cross join aclexplode(p.proacl) a
-    where p.pronamespace = 'rdq'::regnamespace
-  ) g
-  where current_setting('rdq.version_before') like '0.1.%';
+    where p.pronamespace = 'rdq'::regnamespace and a.grantee not in (0, p.proowner)
+  ) g;
 end
 $$;
 
@@ -117,29 +121,12 @@ $$;
 do $$
 declare
   loads_functions constant boolean := current_setting('rdq.upgrade_functions');
+  last_release constant integer := 40;
+  stops_work constant boolean :=
+    loads_functions and nullif(current_setting('rdq.revision_before'), '')::integer < last_release;
   -- The tables to lock exclusively. As few as possible: a call that waits for us at one table may hold another that we
-  -- need, and then we have to begin again. A missing index or column shows which releases' steps are still to run.
-  tables constant name[] := current_setting('rdq.upgrade_tables')::name[] || case
-    when loads_functions and to_regclass('rdq.trip_unread') is null then '{attempt,dead,dedupe,gate,redriven,source,trip}'
-    when loads_functions and to_regclass('rdq.trip_by_offset') is null then '{attempt,dedupe,gate,redriven,source,trip}'
-    when loads_functions and to_regclass('rdq.trip_silent') is null then '{dedupe,trip}'
-  end::name[] || case
-    when loads_functions and to_regclass('rdq.lease_by_place') is null then '{source}'
-  end::name[] || case
-    when loads_functions and (
-      select count(*) < 2 from pg_attribute
-      where (attrelid, attname)
-        in ((to_regclass('rdq.saved_value'), 'changed_at'), (to_regclass('rdq.access'), 'has_functions'))
-    ) then '{access,run,saved_value,tally,token}'
-  end::name[];
-  -- These tables only gain indexes, so a SHARE lock is enough, and readers need not wait while they hold other locks.
-  indexed constant name[] := case
-    when loads_functions and to_regclass('rdq.lease_by_place') is null then '{archived,dead,lease,task}'
-  end::name[] || case
-    when loads_functions and to_regclass('rdq.recovery_task_by_failure') is null then '{incident_record,recovery_task}'
-  end::name[] || case
-    when loads_functions and to_regclass('rdq.lease_by_lane_expiry') is null then '{lease}'
-  end::name[];
+  -- need, and then we have to begin again.
+  tables constant name[] := current_setting('rdq.upgrade_tables');
   timeout constant interval := current_setting('lock_timeout');
   last_deadline constant timestamptz := clock_timestamp() + 12 * timeout;
   deadline timestamptz := clock_timestamp() + timeout;
@@ -156,8 +143,9 @@ declare
   is_held boolean := false;
   holder_waits boolean := true;
 begin
+  perform set_config('rdq.last_release', last_release::text, true);
   select
-    'lock table ' || string_agg(l.relation, ', ') filter (where l.mode in ('access exclusive', 'share'))
+    'lock table ' || string_agg(l.relation, ', ') filter (where l.mode = 'access exclusive')
       || ' in share update exclusive mode',
     array_agg(jsonb_build_object(
       'oid', l.oid,
@@ -169,8 +157,6 @@ begin
       end,
       'nowait', case l.mode when 'view' then '' else ' nowait' end,
       'compatible_modes', '{SIReadLock}' || case l.mode
-        when 'exclusive' then '{AccessShareLock}'
-        when 'share' then '{AccessShareLock,RowShareLock,ShareLock}'
         when 'share update exclusive' then '{AccessShareLock,RowShareLock,RowExclusiveLock}'
       end::text[]
     -- Lock in the order in which most calls do, so that they wait for us before they hold anything that we need. A
@@ -184,19 +170,9 @@ begin
     select
       c.oid, c.relname, format('rdq.%I', c.relname) as relation, c.relowner::regrole as owner,
       case
-        -- Without rdq.cause_note, the steps up to 0015 are still to run, and they change every table.
-        when c.relkind = 'r' and (c.relname = any (tables) or to_regclass('rdq.cause_note') is null) then 'access exclusive'
-        -- Step 0039 corrects a function of 0.2.0, and a call that waited for us inside that function would fail. Such a
-        -- call takes a ticket first, so stop it there.
-        when c.relname in ('due', 'lease') and loads_functions and 'redriven' = any (tables)
-          and current_setting('rdq.version_before') like '0.2.0%' then 'exclusive'
-        -- A redrive of 0.4.0 that had to wait for our lock on rdq.dedupe would conclude that another task holds its
-        -- key. It locks its dead letter first, so stop it there.
-        when c.relname = 'dead' and 'dedupe' = any (tables) and to_regclass('rdq.dedupe_with_suffix') is null then 'exclusive'
-        when c.relname = any (indexed) then 'share'
+        when c.relkind = 'r' and (stops_work or c.relname = any (tables)) then 'access exclusive'
         -- This lock keeps rdq.grant_access out (base/mutex.sql), which changes the same catalogue rows as an upgrade.
         when c.relname = 'access' then 'share update exclusive'
-        when c.relname in ('redrive_run', 'purge_run') and loads_functions then 'exclusive'  -- adopt.sql moves their rows
         when c.relkind = 'v' and loads_functions then 'view'
       end as mode
     from pg_class c

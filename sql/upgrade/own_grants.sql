@@ -1,6 +1,39 @@
 -- Own grants: a user may have granted privileges on rdq's objects by hand, for example to a role that makes backups. An
 -- upgrade extends these to its new objects where the role's work would otherwise fail.
 
+-- Grants again what roles had on a function or view that the upgrade has dropped and created under the same name.
+create or replace function rdq._restore_grants() returns void
+language plpgsql
+as $$
+declare
+  command text;
+begin
+  for command in
+    with lost as materialized (
+      select g.*
+      from jsonb_to_recordset(current_setting('rdq.grants_before')::jsonb)
+        g (oid oid, name name, privilege text, grantee oid, is_grantable boolean)
+      where not exists (select from pg_proc p where p.oid = g.oid)
+        and not exists (select from pg_class c where c.oid = g.oid)
+    )
+    select format('grant %s on %s to %s%s',
+      l.privilege, o.object, l.grantee::regrole, case when l.is_grantable then ' with grant option' end)
+    from lost l
+    join (
+      select c.relname, 'select', 'table ' || c.oid::regclass
+      from pg_class c
+      where c.oid = any (array(select rdq._own_relations()))
+      union all
+      select p.proname, 'execute', 'routine ' || p.oid::regprocedure
+      from pg_proc p
+      where p.oid = any (array(select rdq._own_routines()))
+    ) o (name, privilege, object) using (name, privilege)
+  loop
+    execute command;
+  end loop;
+end
+$$;
+
 -- If a role has a privilege on more than half of the older tables, grants it the same on the tables that were added
 -- after revision_before. The reason is that pg_dump fails at a table that it cannot read. "More than half" allows for a
 -- backup that leaves out a few, such as the tokens. A role without the privilege on rdq.task gets nothing: it is kept

@@ -1,6 +1,5 @@
--- Reshape: drops those functions of early schemas that return other columns today, because CREATE OR REPLACE cannot
--- change a result. An old function is known by lacking newest_column. The results of all later functions are on record
--- in tests/surface and cannot change, so this list is final.
+-- Reshape: drops those functions of earlier schemas that return other columns today, because CREATE OR REPLACE cannot
+-- change a result. An old function is known by lacking newest_column.
 --
 -- This is not a migration step, because the migration tool yoyo commits each step before it loads the functions.
 -- Workers would find no rdq.claim in between.
@@ -13,9 +12,8 @@ begin
     select p.oid
     from (
       values
-        ('_dead_letter_timeline', 'cut'),
         ('_submit_many', 'outcome'),
-        ('claim', 'lane'), ('exchange', 'lane'), ('dead_letters', 'lane'), ('_low_water_marks', 'turns_from'),
+        ('claim', 'lane'), ('exchange', 'lane'), ('_low_water_marks', 'turns_from'),
         ('recent_queue_stats', 'demand'),
         ('_preview', 'counts')
     ) f (name, newest_column)
@@ -23,7 +21,7 @@ begin
     where f.newest_column <> all (p.proargnames)
       -- Leave the function alone if rdq was not installed, or if today's version exists too. It is then an
       -- application's.
-      and current_setting('rdq.version_before') <> ''
+      and current_setting('rdq.revision_before') <> ''
       and not exists (
         select
         from pg_proc n

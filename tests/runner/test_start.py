@@ -50,18 +50,16 @@ def test_a_database_without_rdq_ends_the_start(database: str, run: Run, db: Any)
     assert "run rdq-runner migrate" in runner.output
 
 
-@pytest.mark.parametrize("version", ["0.1.0", "0.2.0.dev0", "0.2.1"])
-def test_an_older_schema_ends_the_start(queue: Queue, run: Run, version: str) -> None:
-    set_version(queue, version)
+def test_an_older_schema_ends_the_start(queue: Queue, run: Run) -> None:
+    set_version(queue, "0.2.40")
     runner = run()
     assert runner.ended() == 1
-    assert f"version {version}" in runner.output
+    assert "has revision 40" in runner.output
     assert "run rdq-runner migrate" in runner.output
 
 
-@pytest.mark.parametrize("version", ["0.2.100", "0.3.0", "1.0.0.dev1"])
-def test_a_newer_schema_is_accepted(queue: Queue, start: Start, version: str) -> None:
-    set_version(queue, version)
+def test_a_newer_schema_is_accepted(queue: Queue, start: Start) -> None:
+    set_version(queue, "0.2.9999")
     start()
     queue.wait_for("SUCCEEDED", queue.submit("ok"))
 

@@ -10,7 +10,7 @@ from urllib.parse import quote
 import psycopg
 import pytest
 
-from rdq_runner.database.version import NEEDED_SCHEMA
+from rdq_runner.database.version import REVISION
 from tests.runner.schema.releases import FIFTH, Release
 from tests.sdks.support import GoSdk, JavaSdk, jdbc_url, pg_variables, run
 from tests.support.builds import once
@@ -79,6 +79,6 @@ def test_it_installs_and_upgrades_twice_and_beside_another_run(
             # Two runs of goose would race for its own table.
             list(threads.map(migrate, [dsn] * (1 if tool is goose else 2)))
             migrate(dsn)
-            assert db.execute("select rdq.version()").fetchone() == (NEEDED_SCHEMA,)
+            assert db.execute("select rdq.revision()").fetchone() == (REVISION,)
             db.execute(submit)
             assert db.execute("select from rdq.claim('{q}', 'w', 9)").rowcount == tasks

@@ -15,17 +15,17 @@ from rdq_admin.cluster.findings import owners
 from rdq_admin.cluster.nodes import Node, listed
 from rdq_admin.cluster.rights import owner_if_other
 from rdq_runner.database import conninfo
-from rdq_runner.database.version import NEEDED_SCHEMA, named, ordinal
+from rdq_runner.database.version import REVISION
 from rdq_runner.schema import schema_files
 from rdq_runner.schema.bookkeeping import BOOKKEEPING
-from rdq_runner.schema.migrate import MigrationError, Report, migrate
+from rdq_runner.schema.migrate import MigrationError, Report, installed_revision, migrate, named
 
 Connection = psycopg.Connection[Any]
 
 FRONT_FILES: Final = (
     *("base/revision.sql", "base/marks.sql", "base/storable.sql", "base/template.sql"),
     *("base/failure.sql", "base/named_stack.sql"),
-    *("cluster/commit.sql", "cluster/coordinator/front.sql", "upgrade/uncomment.sql"),
+    *("cluster/commit.sql", "cluster/coordinator/front.sql"),
 )
 
 _BEGIN: Final = f"""
@@ -78,6 +78,14 @@ from pg_proc p
 where p.pronamespace = 'rdq'::regnamespace and p.xmin = pg_current_xact_id()::xid
 """
 
+# What refuses in place of a function that the nodes have dropped.
+_STALE: Final = """
+select string_agg(p.oid::regprocedure::text, ', ')
+from pg_proc p
+where p.pronamespace = 'rdq'::regnamespace and p.xmin <> pg_current_xact_id()::xid
+  and starts_with(p.prosrc, ' select rdq._refuse_front()')
+"""
+
 _WITH_KEYS: Final = """
 select p.nodename || ':' || p.nodeport
 from pg_dist_shard s join pg_dist_shard_placement p using (shardid)
@@ -116,18 +124,20 @@ def install(
             raise ClusterError(f"{node.name}: {error}") from error
         report(f"{node.name}: {migrated}")
         # The front is a mix of this package's files and a node's functions, which must match.
-        if migrated.version_after == NEEDED_SCHEMA:
-            model = model or node
+        with closing(conninfo.connect(node.dsn)) as there:
+            if installed_revision(there) == REVISION:
+                model = model or node
     # A new connection, because the nodes may have taken longer than idle_session_timeout.
     with closing(conninfo.connect(dsn)) as db:
         _set_up_new_nodes(db, nodes, report)
         with db.transaction():
             db.execute(_BEGIN)
             installed = _front_version(db)
-            if ordinal(installed or "") > ordinal(NEEDED_SCHEMA):
+            revision = installed_revision(db) if installed else 0
+            if revision > REVISION:
                 report("the front is newer than this package, and serves it too")
                 return
-            if model is None and installed == NEEDED_SCHEMA:
+            if model is None and revision == REVISION:
                 report("the nodes are newer than this package, so the front stays as it is")
                 return
             if model is None:
@@ -248,6 +258,8 @@ def _load_front(db: Connection, node: Node) -> None:
     for signature, statement in derived:
         if signature not in written:
             db.execute(statement.encode())
+    if stale := _value(db, _STALE):
+        db.execute(f"drop routine {stale}".encode())
     # Not all routines, because an application may have some of its own there.
     ours = ", ".join(signature for (signature,) in db.execute(_WRITTEN))
     db.execute(f"grant execute on routine {ours} to public".encode())

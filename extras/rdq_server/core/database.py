@@ -22,7 +22,7 @@ from rdq_admin.operations.statements import Statement
 from rdq_runner.database.connector import Connector
 from rdq_runner.database.functions import PRIMARY
 from rdq_runner.database.sessions import CHECK_SECONDS
-from rdq_runner.database.version import FRONT, SchemaError, require_schema
+from rdq_runner.database.version import FRONT, SchemaError, require_revision
 from rdq_server.core import errors
 from rdq_server.core.pipeline import Bound, Pipeline
 from rdq_server.core.pipeline import Row as Row
@@ -38,7 +38,7 @@ BULK_TIMEOUTS: Final = 10
 
 _TOKEN: Final = re.compile(r"rdq_([A-Za-z0-9]{1,64})_([A-Za-z0-9_-]{1,200})")
 _STATE: Final = Statement(
-    "select rdq.version(), current_setting('transaction_read_only')::boolean as read_only,"
+    "select rdq.revision(), current_setting('transaction_read_only')::boolean as read_only,"
     " to_regclass('rdq.spread') is not null as is_front,"
     " has_function_privilege('rdq.authenticate(text, bytea)', 'execute') as is_server"
 )
@@ -194,7 +194,7 @@ class Database:
         if state["is_front"]:
             raise _on_front()
         try:
-            require_schema(state["version"])
+            require_revision(state["revision"])
         except SchemaError as error:
             hint = "Run rdq-runner migrate, or install the package that has the schema's revision."
             raise errors.Unavailable(str(error), hint, code="not_ready") from error

@@ -4,4 +4,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 
 class Migration(migrations.Migration):
-    operations = (InstallSchema("0.2.0.dev0"),)
+    operations = (InstallSchema(0),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0001_initial"),)
-    operations = (InstallSchema("0.2.1"),)
+    operations = (InstallSchema(1),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0002_version_0_2_1"),)
-    operations = (InstallSchema("0.2.2"),)
+    operations = (InstallSchema(2),)

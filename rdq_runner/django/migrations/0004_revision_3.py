@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0003_revision_2"),)
-    operations = (InstallSchema("0.2.3"),)
+    operations = (InstallSchema(3),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0004_revision_3"),)
-    operations = (InstallSchema("0.2.4"),)
+    operations = (InstallSchema(4),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0005_revision_4"),)
-    operations = (InstallSchema("0.2.5"),)
+    operations = (InstallSchema(5),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0006_revision_5"),)
-    operations = (InstallSchema("0.2.6"),)
+    operations = (InstallSchema(6),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0007_revision_6"),)
-    operations = (InstallSchema("0.2.7"),)
+    operations = (InstallSchema(7),)

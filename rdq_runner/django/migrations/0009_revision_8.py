@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0008_revision_7"),)
-    operations = (InstallSchema("0.2.8"),)
+    operations = (InstallSchema(8),)

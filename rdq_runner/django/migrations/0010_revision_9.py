@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0009_revision_8"),)
-    operations = (InstallSchema("0.2.9"),)
+    operations = (InstallSchema(9),)

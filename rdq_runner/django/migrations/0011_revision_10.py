@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0010_revision_9"),)
-    operations = (InstallSchema("0.2.10"),)
+    operations = (InstallSchema(10),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0011_revision_10"),)
-    operations = (InstallSchema("0.2.11"),)
+    operations = (InstallSchema(11),)

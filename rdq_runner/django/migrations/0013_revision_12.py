@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0012_revision_11"),)
-    operations = (InstallSchema("0.2.12"),)
+    operations = (InstallSchema(12),)

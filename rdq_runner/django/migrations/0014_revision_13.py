@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0013_revision_12"),)
-    operations = (InstallSchema("0.2.13"),)
+    operations = (InstallSchema(13),)

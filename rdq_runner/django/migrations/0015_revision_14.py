@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0014_revision_13"),)
-    operations = (InstallSchema("0.2.14"),)
+    operations = (InstallSchema(14),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0015_revision_14"),)
-    operations = (InstallSchema("0.2.15"),)
+    operations = (InstallSchema(15),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0016_revision_15"),)
-    operations = (InstallSchema("0.2.16"),)
+    operations = (InstallSchema(16),)

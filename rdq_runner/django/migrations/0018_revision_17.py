@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0017_revision_16"),)
-    operations = (InstallSchema("0.2.17"),)
+    operations = (InstallSchema(17),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0018_revision_17"),)
-    operations = (InstallSchema("0.2.18"),)
+    operations = (InstallSchema(18),)

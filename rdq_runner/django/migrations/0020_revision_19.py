@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0019_revision_18"),)
-    operations = (InstallSchema("0.2.19"),)
+    operations = (InstallSchema(19),)

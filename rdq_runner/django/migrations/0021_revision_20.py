@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0020_revision_19"),)
-    operations = (InstallSchema("0.2.20"),)
+    operations = (InstallSchema(20),)

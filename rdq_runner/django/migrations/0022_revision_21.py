@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0021_revision_20"),)
-    operations = (InstallSchema("0.2.21"),)
+    operations = (InstallSchema(21),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0022_revision_21"),)
-    operations = (InstallSchema("0.2.22"),)
+    operations = (InstallSchema(22),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0023_revision_22"),)
-    operations = (InstallSchema("0.2.23"),)
+    operations = (InstallSchema(23),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0024_revision_23"),)
-    operations = (InstallSchema("0.2.24"),)
+    operations = (InstallSchema(24),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0025_revision_24"),)
-    operations = (InstallSchema("0.2.25"),)
+    operations = (InstallSchema(25),)

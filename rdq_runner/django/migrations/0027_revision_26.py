@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0026_revision_25"),)
-    operations = (InstallSchema("0.2.26"),)
+    operations = (InstallSchema(26),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0027_revision_26"),)
-    operations = (InstallSchema("0.2.27"),)
+    operations = (InstallSchema(27),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0028_revision_27"),)
-    operations = (InstallSchema("0.2.28"),)
+    operations = (InstallSchema(28),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0029_revision_28"),)
-    operations = (InstallSchema("0.2.29"),)
+    operations = (InstallSchema(29),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0030_revision_29"),)
-    operations = (InstallSchema("0.2.30"),)
+    operations = (InstallSchema(30),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0031_revision_30"),)
-    operations = (InstallSchema("0.2.31"),)
+    operations = (InstallSchema(31),)

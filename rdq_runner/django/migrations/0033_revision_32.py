@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0032_revision_31"),)
-    operations = (InstallSchema("0.2.32"),)
+    operations = (InstallSchema(32),)

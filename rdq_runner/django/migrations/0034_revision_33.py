@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0033_revision_32"),)
-    operations = (InstallSchema("0.2.33"),)
+    operations = (InstallSchema(33),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0034_revision_33"),)
-    operations = (InstallSchema("0.2.34"),)
+    operations = (InstallSchema(34),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0035_revision_34"),)
-    operations = (InstallSchema("0.2.35"),)
+    operations = (InstallSchema(35),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0036_revision_35"),)
-    operations = (InstallSchema("0.2.36"),)
+    operations = (InstallSchema(36),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0037_revision_36"),)
-    operations = (InstallSchema("0.2.37"),)
+    operations = (InstallSchema(37),)

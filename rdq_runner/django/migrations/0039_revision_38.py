@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0038_revision_37"),)
-    operations = (InstallSchema("0.2.38"),)
+    operations = (InstallSchema(38),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0039_revision_38"),)
-    operations = (InstallSchema("0.2.39"),)
+    operations = (InstallSchema(39),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0040_revision_39"),)
-    operations = (InstallSchema("0.2.40"),)
+    operations = (InstallSchema(40),)

@@ -5,4 +5,4 @@ from rdq_runner.django.migrations import InstallSchema
 
 class Migration(migrations.Migration):
     dependencies = (("rdq", "0041_revision_40"),)
-    operations = (InstallSchema("0.2.41"),)
+    operations = (InstallSchema(41),)

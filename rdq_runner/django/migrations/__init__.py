@@ -4,22 +4,21 @@ from typing import Any
 
 from django.db.migrations import RunSQL
 
-from rdq_runner.database.version import named
 from rdq_runner.schema.install_statement import install_statements
 
 
 class InstallSchema(RunSQL):
     """Installs the schema of this package, or upgrades to it. Its reverse leaves the tasks alone.
 
-    :param version: what ``rdq.version()`` returned when the migration was added.
+    :param revision: that of the schema when the migration was added.
     """
 
-    def __init__(self, version: str) -> None:
+    def __init__(self, revision: int) -> None:
         super().__init__([*install_statements()], reverse_sql=RunSQL.noop)
-        self.version = version
+        self.revision = revision
 
     def describe(self) -> str:
-        return f"Install the schema rdq, {named(self.version)} or later"
+        return f"Install the schema rdq, revision {self.revision} or later"
 
     def database_forwards(
         self, app_label: str, schema_editor: Any, from_state: Any, to_state: Any

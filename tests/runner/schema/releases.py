@@ -2,12 +2,13 @@
 
 import os
 import subprocess
+import sys
 from dataclasses import dataclass
 from pathlib import Path
 
 import psycopg
 
-from rdq_runner.database.version import NEEDED_SCHEMA
+from rdq_runner.database.version import REVISION
 from tests.support import pythons
 from tools import history
 
@@ -36,8 +37,8 @@ VERSIONS = {
 REVISION_25, REVISION_26, REVISION_29 = "dd9d8674", "3e77fd0c", "dfc6fd62"
 # The other sets of tables between 0.6.0 and 0.7.0. Only their stored rows are tested.
 INTERIM_VERSIONS = {REVISION_25: "0.2.25", REVISION_26: "0.2.26", REVISION_29: "0.2.29"}
-# The checkout has the revision of the latest release until `make release` raises it.
-OLDER = [commit for commit, version in VERSIONS.items() if version != NEEDED_SCHEMA]
+RELEASES = (FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, LATEST)
+CURRENT_VERSION = f"0.2.{REVISION}"
 # All that a release needs to run. Up to 0.5.0, the optional packages were at the top.
 PACKAGES = (*history.PRODUCT, "pytest_rdq", "rdq_brokers", "rdq_server")
 
@@ -54,8 +55,8 @@ class Release:
 
     @property
     def python(self):
-        """The oldest that they support, because many commands of 0.4.0 fail on any other."""
-        return str(pythons.python(pythons.OF_RELEASES))
+        """Up to 0.7.0 the oldest that they support: many commands of 0.4.0 fail on any other."""
+        return sys.executable if self.commit == LATEST else str(pythons.python(pythons.OF_RELEASES))
 
     @property
     def environment(self):

@@ -9,9 +9,8 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from rdq_runner.schema.install_statement import install_statement
 from rdq_runner.schema.migrate import migrate
 from rdq_runner.schema.uninstall import holdings, uninstall
-from tests.runner.schema.releases import FIRST, LATEST
+from tests.runner.schema.releases import EIGHTH, FIRST, LATEST
 from tests.runner.schema.ways import as_superuser, execute, session
-from tools.history import ROOT
 
 OBJECTS = """
     create table rdq.orders (id serial primary key);
@@ -20,6 +19,7 @@ OBJECTS = """
     create function rdq.claim(voucher integer) returns integer return 1;
     create function rdq.search(voucher integer) returns integer return 1;
     create function rdq.version(point) returns integer return 1;
+    create function rdq.envelope(letter integer) returns integer return 1;
     create table rdq.report ();
     create aggregate rdq.added (integer) (sfunc = int4pl, stype = integer);
     comment on function rdq._total is 'Retired at 1 (Unix time)';
@@ -29,14 +29,17 @@ THEIR_STATE = """
     select relname, relacl::text from pg_class where relname ~ '^(orders|_recent$)'
     union all
     select proname, concat(proacl, obj_description(oid, 'pg_proc')) from pg_proc
-    where proname in ('_total', 'added') or proargnames = '{voucher}'
+    where proname in ('_total', 'added') or proargnames in ('{voucher}', '{letter}')
       or oid = 'rdq.version(point)'::regprocedure
     order by 1"""
 FINDINGS = "select finding, advice from rdq.doctor() where subject in ('role rdq', 'schema rdq')"
 
 
-def test_an_upgrade_and_changes_of_access_spare_the_objects_of_an_application(release_of, bare):
-    release_of(LATEST).install(bare)
+@pytest.mark.parametrize("commit", [EIGHTH, LATEST])
+def test_an_upgrade_and_changes_of_access_spare_the_objects_of_an_application(
+    release_of, bare, commit
+):
+    release_of(commit).install(bare)
     with session(bare) as run:
         run("alter default privileges grant select on tables to pg_monitor")
         run(OBJECTS)
@@ -70,12 +73,12 @@ def test_uninstall_names_the_objects_of_an_application_and_deletes_nothing(insta
         uninstall(installed)
     assert {*re.findall(r"rdq\w*\.(\w+)", str(refusal.value))} == {
         *("orders", "_recent", "_total", "claim", "added", "mood", "mine"),
-        *("search", "version", "report"),
+        *("search", "version", "report", "envelope"),
     }
     assert holdings(installed)
 
 
-@pytest.mark.parametrize("commit", [FIRST, LATEST])
+@pytest.mark.parametrize("commit", [FIRST, EIGHTH, LATEST])
 def test_uninstall_knows_the_objects_of_a_release(release_of, bare, commit):
     release_of(commit).install(bare)
     execute(bare, "create function rdq._total() returns integer return 1")
@@ -83,13 +86,6 @@ def test_uninstall_knows_the_objects_of_a_release(release_of, bare, commit):
         uninstall(bare)
     execute(bare, "drop function rdq._total")
     uninstall(bare)
-
-
-def test_each_private_function_of_a_release_is_still_known(installed):
-    released = (ROOT / "tests/surface/released/private.txt").read_text()
-    names = set(re.findall(r"^private rdq\.(\w+)\(", released, re.MULTILINE))
-    [(known,)] = execute(installed, "select rdq._loaded_names() || rdq._former_names()")
-    assert names - {*known} == set(), "add them to rdq._former_names()"
 
 
 def test_a_function_may_have_a_name_that_rdq_once_used(installed):

@@ -90,11 +90,10 @@ def test_install_sql_includes_every_file_once_and_the_steps_in_order() -> None:
         str(path.relative_to(schema_files.SQL)) for path in schema_files.SQL.glob("*/*.sql")
     ]
     assert included[: len(steps) + 1] == [schema_files.BEGIN, *steps]
-    functions.remove(schema_files.UNLOCK_ACCESS)  # only migrate runs it
     assert sorted([schema_files.BEGIN, *included[len(steps) + 1 :]]) == sorted(functions)
 
 
-def test_the_revision_of_the_schema_is_the_package_s_and_released_runners_accept_it(db):
+def test_the_revision_of_the_schema_is_the_package_s_and_the_last_release_can_read_it(db):
     [found] = db.execute("select rdq.revision(), rdq.version()")
     assert found == (REVISION, f"0.2.{REVISION}")
 

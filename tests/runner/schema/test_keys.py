@@ -1,16 +1,12 @@
-"""Dedupe keys in every form that 0.4.0 has stored, upgraded while their tasks run."""
-
-from concurrent.futures import ThreadPoolExecutor
+"""Dedupe keys in every form that 0.4.0 has stored, upgraded while their tasks are in flight."""
 
 import psycopg
 import pytest
 
-from rdq_runner.schema.install_statement import install_statement
-from tests.runner.schema.load import Client
 from tests.runner.schema.releases import FIFTH
 from tests.runner.schema.ways import with_psql, with_runner
 from tests.support.invariants import assert_conserved
-from tests.support.waiting import PATIENT_FUNCTIONS, wait_until
+from tests.support.waiting import wait_until
 
 SETUP = """
 select rdq.create_queue('lent', '{"lane_order": "strict", "lease": "1 hour"}'),
@@ -54,51 +50,13 @@ def finish(db, queue, key, claim, following):
 def test_lent_and_numbered_keys_are_joined_and_run_in_turn(installed_by, release_of, upgrade):
     dsn = installed_by(release_of(FIFTH).install)
 
-    def work(own, turn):
-        queue = ("lent", "numbered")[turn % 2]
-        finish(own, queue, f"k{turn}", *start(own, queue, f"k{turn}"))
-
-    with (
-        psycopg.connect(dsn, autocommit=True) as db,
-        psycopg.connect(dsn, autocommit=True) as own,
-    ):
+    with psycopg.connect(dsn, autocommit=True) as db:
         db.execute(SETUP)
-        db.execute(PATIENT_FUNCTIONS)
         held = {queue: start(db, queue, "held") for queue in ("lent", "numbered")}
         forms = db.execute("select length(key_hash) from rdq.dedupe order by 1").fetchall()
         assert forms == [(32,), (32,), (48,), (48,), (52,)]
-        worker = Client(work, own)
-        worker.start()
-        try:
-            upgrade(dsn)
-            enough = worker.turns + 4
-            wait_until(lambda: worker.error or worker.turns > enough)
-        finally:
-            worker.stop()
-        assert worker.error is None
+        upgrade(dsn)
         for queue, state in held.items():
             finish(db, queue, "held", *state)
         assert db.execute("table rdq.dedupe").fetchall() == []
         assert_conserved(db)
-
-
-def test_a_redrive_waits_for_the_upgrade_and_does_not_take_its_lock_for_a_held_key(
-    installed_by, release_of
-):
-    dsn = installed_by(release_of(FIFTH).install)
-    has_waited = """
-    select from pg_locks where pid = %s and waitstart < clock_timestamp() - interval '0.5 s'"""
-    with (
-        psycopg.connect(dsn, autocommit=True) as db,
-        ThreadPoolExecutor() as pool,
-        psycopg.connect(dsn) as upgrade,
-    ):
-        db.execute(SETUP)
-        letter, pid = submit(db, "lent", "k"), db.info.backend_pid
-        db.execute("select rdq.cancel(%s)", [letter])
-        upgrade.execute(install_statement().encode())
-        redrive = pool.submit(db.execute, "select rdq.redrive(%s)", [letter])
-        wait_until(lambda: redrive.done() or upgrade.execute(has_waited, [pid]).rowcount)
-        upgrade.commit()
-        redrive.result()
-        assert [task for task, _ in db.execute(CLAIM, ["lent"])] == [letter]

@@ -73,7 +73,8 @@ def test_a_schema_that_a_tool_has_emptied_is_installed_again(installed, usual_du
 
 def test_a_schema_that_has_only_its_functions_left_is_to_be_uninstalled(installed):
     tables = [name for (name,) in execute(installed, TABLES)]
-    assert {*tables} == {table for step in schema_files.steps() for table in step.new_tables}
+    created = {table for step in schema_files.steps() for table in step.new_tables}
+    assert {*tables} == created - schema_files.former_tables()
     execute(installed, f"drop table {', '.join(f'rdq.{name}' for name in tables)} cascade")
     with pytest.raises(MigrationError, match=r"lost all its tables.*uninstall"):
         migrate(installed)

@@ -4,7 +4,7 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from rdq_runner import migrate
-from tests.runner.schema.releases import LATEST, SEVENTH
+from tests.runner.schema.releases import EIGHTH, LATEST, SEVENTH
 from tests.runner.schema.ways import as_superuser, dump, execute
 
 TABLES_WITH = """
@@ -23,7 +23,7 @@ WRAPPER = """
     end $$"""
 
 
-@pytest.mark.parametrize("commit", [SEVENTH, LATEST])
+@pytest.mark.parametrize("commit", [SEVENTH, EIGHTH, LATEST])
 def test_roles_with_grants_of_their_own_go_on_after_an_upgrade(new_role, bare, release_of, commit):
     backup, partial, loader, blind, reader, definer, caller = (new_role() for _ in range(7))
     release_of(commit).install(bare)

@@ -1,6 +1,8 @@
 """Each release is installed from git, filled with every kind of row, and upgraded."""
 
+import re
 import subprocess
+from collections import Counter
 from contextlib import closing
 from functools import cache
 from itertools import product
@@ -13,18 +15,21 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from rdq_admin.cli.doctor.command import examine
 from rdq_runner import migrate
-from rdq_runner.database.version import NEEDED_SCHEMA, REVISION
+from rdq_runner.database.version import REVISION
 from rdq_runner.schema import schema_files
 from rdq_runner.schema.bookkeeping import sha256
+from rdq_runner.schema.migrate import MigrationError
 from rdq_runner.testing import Sandbox
 from tests.runner.producers.stacks.projects import Project
 from tests.runner.schema.releases import (
+    CURRENT_VERSION,
+    EIGHTH,
     FIFTH,
     FIRST,
     FOURTH,
     INTERIM_VERSIONS,
     LATEST,
-    OLDER,
+    RELEASES,
     REVISION_29,
     SECOND,
     SEVENTH,
@@ -60,6 +65,11 @@ ADOPTED = (
 # These move into rdq.incident_record, and into notes.
 INCIDENTS = ("incident", "told_cause", "recovery", "recoverable", "recovery_inbox")
 RUN_COLUMNS = ("state", "queues", "matched", "reason", "actor", "began_at", "finished_at")
+# These change when a trial becomes a slow start.
+WINDOW_COLUMNS = (
+    *("window_name", "window_first", "window_growth", "is_open", "in_order", "halt_min"),
+    *("max_backlog", "state_code"),
+)
 LAST_WITH_PRIVATE_COMMENTS = SIXTH
 
 each_release = pytest.mark.parametrize("commit", VERSIONS)
@@ -171,30 +181,42 @@ def acting_as(role, dsn, query):
         return db.execute(query).fetchall()
 
 
-@pytest.mark.parametrize(
-    ("commit", "tables"),
-    [
-        (FOURTH, "rdq.due"),
-        (FIFTH, "rdq.attempt, rdq.gate"),
-        (SIXTH, "rdq.dedupe, rdq.trip"),
-        (SEVENTH, "rdq.dedupe, rdq.trip"),
-        (LATEST, "rdq.dedupe, rdq.due, rdq.lease, rdq.task"),
-    ],
-)
+@pytest.mark.parametrize("commit", [LATEST])
 @pytest.mark.parametrize("upgrade", [with_psql, with_the_statement])
-def test_an_upgrade_waits_for_no_table_that_it_leaves_as_it_is(old, tables, upgrade):
+def test_an_upgrade_waits_for_no_table_that_it_leaves_as_it_is(old, upgrade):
     with psycopg.connect(old) as writer:
-        writer.execute(f"lock table {tables} in row exclusive mode")
-        # It waits for those who write the tables that it indexes, but not for their readers.
-        writer.execute("lock table rdq.dead, rdq.lease, rdq.task in access share mode")
+        writer.execute("lock table rdq.dedupe, rdq.due, rdq.lease, rdq.task in row exclusive mode")
         upgrade(old)
-    assert execute(old, "select rdq.version()") == [(NEEDED_SCHEMA,)]
+    assert execute(old, "select rdq.version()") == [(CURRENT_VERSION,)]
+
+
+@pytest.mark.parametrize("commit", [EIGHTH])
+def test_an_upgrade_from_an_older_release_needs_every_table_and_changes_all_or_nothing(old):
+    before = dump(old)
+    with psycopg.connect(old) as reader:
+        reader.execute("select from rdq.task")
+        with pytest.raises(MigrationError, match=r"rdq\.task was in use"):
+            migrate(old, lock_timeout_seconds=0.1)
+    assert dump(old) == before
+
+
+@pytest.mark.parametrize("commit", [FOURTH])
+def test_an_index_that_an_interrupted_upgrade_has_half_built_is_built_again(old):
+    index = "indexrelid = 'rdq.trip_by_offset'::regclass"
+    execute(old, "create index trip_by_offset on rdq.trip (queue)")
+    execute(as_superuser(old), f"update pg_index set indisvalid = false where {index}")
+    migrate(old)
+    assert execute(old, f"select indisvalid, indnatts from pg_index where {index}") == [(True, 2)]
+
+
+def test_the_last_release_is_the_one_that_is_upgraded_beside_its_clients():
+    assert VERSIONS[LATEST] == f"0.2.{schema_files.last_release()}"
 
 
 # Revisions 8 and 9 have the tables of 10.
 BETWEEN_RELEASES = ["2315e8f", "6a971a7", "4ff38f1", "f4a9cc74", *INTERIM_VERSIONS]
 USUAL_UPGRADES = [
-    *product(WAYS, [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, LATEST]),
+    *product(WAYS, RELEASES),
     (with_psql, REVISION_29),
 ]
 
@@ -224,18 +246,21 @@ def test_every_row_is_there_as_it_was_in_the_schema_of_an_installation(
             name: row[name] for name in RUN_COLUMNS
         }
     assert runs.keys() == {row["run_id"] for row in before.get("run", [])}
-    assert [table for table in ADOPTED + INCIDENTS if after[table]] == []
+    assert after.keys() & {*ADOPTED, *INCIDENTS} == set()
     recorded = {(row["queue"], row["fingerprint"]) for row in after["incident_record"]}
     noted = {task for row in after["outcome"] if row["kind"] != "SEEN" for task in row["task_ids"]}
     for row in (row for table in INCIDENTS for row in before.pop(table, [])):
         assert (row["queue"], row.get("fingerprint")) in recorded or row["task_id"] in noted
     before = {table: stored for table, stored in before.items() if table not in ADOPTED}
+    for row in (row for side in (before, after) for row in side["access"] + side.get("token", [])):
+        row["role"] = row.get("rolname") or row.get("role_name") or row["role"]
     # Only the grant of a role that is gone may go.
     before["access"] = [row for row in before["access"] if row["role"] == worker]
-    for row in after["access"]:
-        row["role"] = row["rolname"] or row["role"]
-    for row in after["token"]:
-        row["role"] = row["role_name"]
+    for row in before.get("run", []):
+        if row["window_name"] == "canary" and not row["finished_at"]:
+            [run] = [run for run in after["run"] if run["run_id"] == row["run_id"]]
+            assert (run["window_name"], run["is_open"]) == ("slow start", False)
+            row.update({name: run[name] for name in WINDOW_COLUMNS})
     for table, stored in before.items():
         found = [{name: row[name] for name in stored[0]} for row in after[table]]
         assert [row for row in stored if row not in found] == [], table
@@ -248,7 +273,7 @@ def test_every_row_is_there_as_it_was_in_the_schema_of_an_installation(
 @each_release
 def test_work_goes_on_after_an_upgrade(new, ask, commit, worker, upgraded, templates):
     report = templates.results[upgraded]
-    assert (report.version_before, report.version_after) == (VERSIONS[commit], NEEDED_SCHEMA)
+    assert (report.version_before, report.version_after) == (VERSIONS[commit], CURRENT_VERSION)
     assert report.edited == ()
     assert ask("select problems from rdq.tick()") == [(None,)]
     complete = "select rdq.complete(task_id, claim_token) from rdq.lease where runner = 'holder'"
@@ -259,7 +284,30 @@ def test_work_goes_on_after_an_upgrade(new, ask, commit, worker, upgraded, templ
     assert ask("select count(rdq.envelope(id)) = count(*) from rdq.task") == [(True,)]
 
 
-@pytest.mark.parametrize("commit", [commit for commit in VERSIONS if commit != FIRST])
+@each_release
+def test_every_unfinished_run_can_be_finished_after_an_upgrade(ask):
+    redrives = "rdq.runs where verb = 'redrive'"
+    unfinished = ask(f"select run_id, matched from {redrives} and finished_at is null")
+    assert len(unfinished) >= 2
+    ask("select rdq.resume_queue(queue) from rdq.queues")
+    ask(f"select rdq.resume_run(run_id) from {redrives} and state in ('PAUSED', 'HALTED')")
+    ask(f"select rdq.alter_run(run_id, 1000) from {redrives} and state = 'RUNNING'")
+
+    def have_ended():
+        sent = "task_id in (select task_id from rdq.redriven)"
+        ask(f"update rdq.due set due_at = least(due_at, now()) where {sent}")
+        ask("update rdq.run set next_due_at = now()")
+        assert ask("select problems from rdq.tick()") == [(None,)]
+        queues = "array(select queue from rdq.queue except select queue from rdq.source)"
+        ask(f"select rdq.complete(task_id, claim_token) from rdq.claim({queues}, 'w', 100)")
+        return ask(f"select 1 from {redrives} and finished_at is null") == []
+
+    wait_until(have_ended)
+    ended = ask("select run_id, done + skipped from rdq.runs where state = 'DONE'")
+    assert {*unfinished} <= {*ended}
+
+
+@pytest.mark.parametrize("commit", [LATEST])
 def test_no_private_function_is_replaced_by_one_in_another_language(old_to_read, database):
     query = """
         select oid::regprocedure::text, prolang::text, prosecdef from pg_proc
@@ -272,17 +320,7 @@ def test_no_private_function_is_replaced_by_one_in_another_language(old_to_read,
     assert {name for name in kept if before[name] != after[name]} == set()
 
 
-@pytest.mark.parametrize("commit", [FOURTH])
-def test_a_statement_that_has_chosen_a_language_goes_on_across_an_upgrade(old):
-    calls = "select rdq._fingerprint('h', 'E', 'm' || n, null, null) from generate_series(1, 2) n"
-    with psycopg.connect(old) as db, db.cursor("under way") as statement:
-        first = statement.execute(calls).fetchone()
-        with_psql(old)
-        db.execute("select from rdq.queue")  # A new lock makes the session see the new functions.
-        assert [first, statement.fetchone()] == execute(old, calls)
-
-
-@pytest.mark.parametrize("commit", [FOURTH, FIFTH, SIXTH, SEVENTH, LATEST])
+@pytest.mark.parametrize("commit", RELEASES[3:])
 def test_keys_trips_and_incidents_go_on_after_an_upgrade(ask):
     holders = "select dedupe_key, id from rdq.task where queue = 'keyed' order by 1"
     for key, task in ask(holders):
@@ -297,7 +335,7 @@ def test_keys_trips_and_incidents_go_on_after_an_upgrade(ask):
     assert ask("select handler from rdq.tasks where queue = 'narrow'") == [("chat",)]
 
 
-@pytest.mark.parametrize("commit", [SIXTH, SEVENTH, LATEST])
+@pytest.mark.parametrize("commit", [SIXTH, SEVENTH, EIGHTH, LATEST])
 def test_recovery_delivers_what_a_release_has_followed_or_only_noted(new, ask):
 
     def is_delivered():
@@ -312,7 +350,7 @@ def test_recovery_delivers_what_a_release_has_followed_or_only_noted(new, ask):
         wait_until(is_delivered)
 
 
-@pytest.mark.parametrize("commit", [SEVENTH, LATEST])
+@pytest.mark.parametrize("commit", [SEVENTH, EIGHTH, LATEST])
 def test_withdrawals_and_tasks_that_were_claimed_ahead_go_on_after_an_upgrade(ask):
     held = "(task_id, claim_token{}) from rdq.lease where runner = '{}'"
     ask("select rdq.fail" + held.format(", 'E', error_class => 'TRANSIENT'", "reminder"))
@@ -324,10 +362,12 @@ def test_withdrawals_and_tasks_that_were_claimed_ahead_go_on_after_an_upgrade(as
 
 
 UNFINISHED = """
-select rdq.create_queue(name) from unnest('{paced,halted,patched,purged}'::text[]) name;
+select rdq.create_queue(name)
+from unnest('{paced,halted,patched,purged,tried,failed}'::text[]) name;
 select rdq.submit_many(q, jsonb_agg(
   '{"handler": "h", "payload": {"a": 0}, "error": {"type": "E", "class": "PERMANENT"}}'::jsonb))
-from (values ('paced', 30), ('halted', 30), ('patched', 30), ('purged', 1030)) s (q, size),
+from (values ('paced', 30), ('halted', 30), ('patched', 30), ('purged', 1030), ('tried', 30),
+    ('failed', 30)) s (q, size),
   generate_series(1, size) n
 group by q, n / 200;
 select rdq.dlq_redrive('{"queue": "paced"}', '{"per_second": 1}');
@@ -335,6 +375,9 @@ select rdq.dlq_redrive('{"queue": "halted"}', '{"slow_start": true}');
 select rdq.fail(task_id, claim_token, 'E', error_class => 'PERMANENT')
 from rdq.claim('{halted}', 'w', 5);
 select rdq.fail(task_id, claim_token, 'E') from rdq.claim('{halted}', 'w', 5);
+select rdq.dlq_redrive('{"queue": "tried"}', '{"canary": 2}');
+select rdq.dlq_redrive('{"queue": "failed"}', '{"canary": 2, "fail_fast": true}');
+select rdq.fail(task_id, claim_token, 'E') from rdq.claim('{failed}', 'w', 1);
 select rdq.tick() from generate_series(1, 10);
 select rdq.redrive_many(array(select task_id from rdq.dead_letters('patched')),
   patch => '{"a": 1}');
@@ -343,37 +386,41 @@ select rdq.submit('purged', 'h', 'later', error => '{"type": "E", "class": "PERM
 """
 
 
-@pytest.mark.parametrize("commit", [FOURTH, FIFTH])
+@pytest.mark.parametrize("commit", [FOURTH, FIFTH, LATEST])
 def test_the_runs_that_a_release_began_look_the_same_and_finish(commit, release_of, installed_by):
     dsn = installed_by(release_of(commit).install)
     with session(dsn) as ask:
         for statement in UNFINISHED.split(";"):
             ask(statement)
-    shown = """
-        select to_jsonb(r) - 'held_up_by' || to_jsonb(p) || to_jsonb(s)
-        from rdq.redrives r, rdq.redrive_progress(r.redrive_id) p,
-          rdq.redrive_slow_start(r.redrive_id) s
-        union all select to_jsonb(p) from rdq.purges p"""
-    before = execute(dsn, shown)
-    assert [row["state"] for (row,) in before] == ["RUNNING", "HALTED", "RUNNING", "RUNNING"]
+    before = execute(
+        dsn,
+        """select redrive_id, state, matched, sent, succeeded, died, undecided from rdq.redrives
+        union all select purge_id, state, matched, purged, 0, 0, 0 from rdq.purges order by 1""",
+    )
+    assert Counter(state for _, state, *_ in before) == {"RUNNING": 4, "HALTED": 2}
     migrate(dsn)
     with session(dsn) as ask:
-        assert ask(shown) == before
+        shown = "run_id, state, matched, done, succeeded, died, undecided"
+        assert ask(f"select {shown} from rdq.runs order by 1") == before
+
+        # A trial goes on as a slow start: it neither waits for its canary nor sends all.
+        ask("select rdq.tick() from generate_series(1, 3)")
+        assert ask("select count(*) from rdq.due where queue = 'tried'") == [(10,)]
 
         ask("select rdq.resume_run(run_id) from rdq.runs where state = 'HALTED'")
         ask("select rdq.alter_run(run_id, 1000) from rdq.runs where matched = 30")
 
         def has_ended():
             ask("select rdq.tick()")
-            claimed = "rdq.claim('{paced,halted,patched}', 'w', 100)"
+            claimed = "rdq.claim('{paced,halted,patched,tried,failed}', 'w', 100)"
             ask(f"select rdq.complete(task_id, claim_token) from {claimed}")
             return ask("select bool_and(state = 'DONE' and undecided = 0) from rdq.runs")
 
         ask("update rdq.due set due_at = now() where queue = 'paced'")
         ask("update rdq.run set next_due_at = now()")
         wait_until(lambda: has_ended() == [(True,)])
-        counts = "select matched, done, succeeded, skipped from rdq.runs"
-        assert ask(counts) == [(1030, 1030, 0, 0), *[(30, 30, 30, 0)] * 3]
+        counts = "select matched, done, succeeded, skipped from rdq.runs order by 1 desc"
+        assert ask(counts) == [(1030, 1030, 0, 0), *[(30, 30, 30, 0)] * 5]
         payloads = "select distinct rdq.payload_text(task_id) from rdq.tasks where queue = '{}'"
         assert ask(payloads.format("patched")) == [('{"a": 1}',)]
         assert ask(payloads.format("purged")) == [("later",)]
@@ -422,7 +469,7 @@ def test_what_a_release_has_stored_of_a_customer_is_erased(commit, release_of, i
         assert db.execute("select from rdq.tasks where queue = 'q'").rowcount == 12
 
 
-@pytest.mark.parametrize("commit", [THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, LATEST])
+@pytest.mark.parametrize("commit", RELEASES[2:])
 def test_the_stacks_of_a_release_read_back_and_no_fingerprint_changes(old, commit):
     given = stacks.failures(commit, shapes=60)
     with psycopg.connect(old, autocommit=True, prepare_threshold=None) as db:
@@ -471,7 +518,7 @@ def test_what_a_user_built_on_0_1_0_stops_the_upgrade_and_is_named(old, mine):
         migrate(old)
     assert execute(old, "select rdq.version()") == [(VERSIONS[FIRST],)]
     execute(old, "drop " + " ".join(mine.split()[:2]))
-    assert migrate(old).version_after == NEEDED_SCHEMA
+    assert migrate(old).version_after == CURRENT_VERSION
 
 
 @pytest.mark.parametrize("commit", [FIRST])
@@ -485,20 +532,79 @@ def test_direct_grants_of_0_1_0_are_granted_again(new_role, old):
     assert execute(old, held) == [(True, True)]
 
 
-@pytest.mark.parametrize(
-    ("upgrade", "commit"),
-    [
-        *product(WAYS, [SECOND, THIRD, FOURTH, FIFTH]),
-        *product([with_psql], [SIXTH, SEVENTH, LATEST]),
-    ],
-)
-def test_every_function_and_view_of_a_release_is_replaced_in_place(old_to_read, new_to_read):
+@pytest.mark.parametrize("commit", [LATEST])
+@pytest.mark.parametrize("upgrade", WAYS)
+def test_what_the_last_release_has_in_common_with_this_is_replaced_in_place(
+    old_to_read, new_to_read
+):
     # So what depends on it stays, and a call that is under way finds it.
     objects = """
-        select oid, oid::regprocedure::text from pg_proc where pronamespace = 'rdq'::regnamespace
-        union all select oid, relname from pg_class where relnamespace = 'rdq'::regnamespace"""
-    before = set(execute(old_to_read, objects))
-    assert before - set(execute(new_to_read, objects)) == set()
+        select oid::regprocedure::text, oid from pg_proc where pronamespace = 'rdq'::regnamespace
+        union all select relname, oid from pg_class where relnamespace = 'rdq'::regnamespace"""
+    before, after = (dict(execute(dsn, objects)) for dsn in (old_to_read, new_to_read))
+    assert {"tasks", "rdq.complete(uuid,uuid)"} <= before.keys() & after.keys()
+    assert {name for name in before.keys() & after.keys() if before[name] != after[name]} == set()
+
+
+USERS_OBJECTS = """
+create schema app;
+create view app.open_redrives as select redrive_id from rdq.redrives;
+create view app.causes as select * from rdq.dead_letter_groups('a.b');
+create function app.purges() returns setof rdq.purges language sql as 'table rdq.purges';
+create function app.resume() returns void begin atomic select rdq.resume_queue('a-b'); end;
+create view app.unharmed as select * from rdq.queues"""
+
+
+@pytest.mark.parametrize(
+    ("upgrade", "commit"),
+    [*product(WAYS, [LATEST]), *product([with_runner, with_psql], [FOURTH, EIGHTH])],
+)
+def test_all_that_a_user_has_built_on_a_dropped_object_is_named_and_nothing_changes(old, upgrade):
+    execute(old, USERS_OBJECTS)
+    before = dump(old), rows(old)
+    with pytest.raises((psycopg.Error, AssertionError)) as refusal:
+        upgrade(old)
+    named = {*re.findall(r"app\.(\w+)", str(refusal.value))}
+    assert named == {"open_redrives", "causes", "purges", "resume"}
+    assert (dump(old), rows(old)) == before
+
+    execute(old, "drop view app.open_redrives, app.causes; drop function app.purges, app.resume")
+    upgrade(old)
+    assert execute(old, "select queue from app.unharmed")
+
+
+@pytest.mark.parametrize("commit", [FOURTH])
+def test_an_upgrade_may_follow_that_to_the_last_release_at_once(old, release_of, new_to_read):
+    release_of(LATEST).run(old, "migrate")
+    migrate(old)
+    assert dump(without_retired(old)) == dump(new_to_read)
+
+
+@pytest.mark.parametrize("commit", [LATEST])
+def test_a_grant_on_a_function_that_has_gained_a_parameter_stays(new_role, old):
+    execute(old, f"grant execute on function rdq.pause_lane to {(role := new_role())}")
+    migrate(old)
+    granted = f"""select proname from pg_proc where pronamespace = 'rdq'::regnamespace
+        and has_function_privilege('{role}', oid, 'execute')"""
+    assert execute(old, granted) == [("pause_lane",)]
+
+
+@pytest.mark.parametrize("commit", [EIGHTH, LATEST])
+def test_an_application_may_take_a_name_that_an_upgrade_has_freed(new, ask):
+    ask("create table rdq.incident (); create view rdq.redrives as table rdq.runs")
+    ask("create function rdq.cancel_purge(purge_id uuid, reason text) returns integer return 1")
+    migrate(new, reload=True)
+    assert ask("select rdq.cancel_purge(null, null), count(*) from rdq.incident") == [(1, 0)]
+    assert ask("select run_id from rdq.redrives")
+
+
+@pytest.mark.parametrize("commit", [LATEST])
+def test_a_fault_of_a_part_that_is_gone_is_forgotten(old):
+    fault = "'upgrade', '', now() - interval '1 hour', '1 second', '57014', 'timeout', true"
+    execute(old, f"insert into rdq.upkeep_fault values ({fault})")
+    migrate(old)
+    assert execute(old, "select problems from rdq.tick()") == [(None,)]
+    assert execute(old, "select 1 from rdq.upkeep_fault where part = 'upgrade'") == []
 
 
 @pytest.mark.parametrize("commit", [LAST_WITH_PRIVATE_COMMENTS])
@@ -510,16 +616,15 @@ def test_an_upgrade_clears_the_comments_on_private_functions(old_to_read, new_to
     assert execute(new_to_read, commented) == [(0,)]
 
 
-@pytest.mark.parametrize("commit", [SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, LATEST])
-def test_the_commands_of_a_release_work_on_this_schema(old, commit, release_of):
+@pytest.mark.parametrize("commit", [SECOND, LATEST])
+def test_a_database_that_publishes_all_tables_is_upgraded(old):
     execute(as_superuser(old), "create publication everything for all tables")
-    migrate(old)
-    run = release_of(commit).run
-    run(old, "migrate")
-    assert "every.setting" in run(old, "queue", "list")
-    assert "VANISHED" in run(old, "dlq", "list", "--queue", "a.b", "--json")
-    run(old, "dlq", "redrive", "--queue", "a.b", "--reason", "why", "--yes", "--handler", "dead")
-    assert execute(old, "select rdq.version()") == [(NEEDED_SCHEMA,)]
+    assert migrate(old).version_after == CURRENT_VERSION
+
+
+@pytest.mark.parametrize("commit", [LATEST])
+def test_the_last_release_may_migrate_at_every_start(new, release_of):
+    assert "newer than this package" in release_of(LATEST).run(new, "migrate")
 
 
 @pytest.mark.parametrize("commit", [SECOND])
@@ -544,7 +649,7 @@ def test_no_released_step_was_edited_without_saying_what_it_corrects(commit, rel
         assert text == ours[path.stem] or f"Corrects {sha256(text)}" in ours[path.stem]
 
 
-@pytest.mark.parametrize("commit", [THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, LATEST])
+@pytest.mark.parametrize("commit", RELEASES[2:])
 def test_every_task_has_the_envelope_that_it_had(old_to_read, new_to_read):
     envelopes = "select id, rdq.envelope(id) from rdq.task"
     before = dict(execute(old_to_read, envelopes))
@@ -570,7 +675,7 @@ def test_django_upgrades_what_an_earlier_state_of_its_version_has_installed(
     assert execute(bare, "select rdq.revision()") == [(REVISION,)]
 
 
-@pytest.mark.parametrize("commit", OLDER)
+@pytest.mark.parametrize("commit", VERSIONS)
 def test_no_installer_of_a_release_puts_its_functions_back(
     commit, release_of, installed, usual_dump
 ):
@@ -582,7 +687,7 @@ def test_no_installer_of_a_release_puts_its_functions_back(
     assert dump(dsn) == usual_dump
 
 
-@pytest.mark.parametrize("commit", OLDER[1:])
+@pytest.mark.parametrize("commit", [SECOND, FOURTH, EIGHTH, LATEST])
 def test_the_doctor_and_the_clients_notice_the_schema_of_a_release(old_to_read):
     [finding] = examine(old_to_read)
     assert (finding.severity, finding.advice) == ("error", "rdq-runner migrate")

@@ -11,7 +11,7 @@ import pytest
 
 from rdq_runner.schema.migrate import migrate
 from tests.runner.schema import moves
-from tests.runner.schema.releases import LATEST
+from tests.runner.schema.releases import EIGHTH, LATEST
 from tests.support.waiting import wait_until
 from tools.data_folders import CopiedServer
 from tools.postgres import Server, system_binaries
@@ -315,11 +315,11 @@ def test_a_server_that_hides_subscriptions_and_builds_is_upgraded_and_works(star
     assert execute(dsn, "select from rdq.doctor() where severity = 'error'") == []
 
 
-def test_a_dropped_admin_in_a_dump_of_the_last_release_is_not_inherited(start, release_of):
+def test_a_dropped_admin_in_a_dump_of_0_7_0_is_not_inherited(start, release_of):
     old, new = start(), start()
     create_roles(old.dsn(), ["gone", "app"])
     create_roles(new.dsn(), ["app"])
-    release_of(LATEST).install(old.dsn())
+    release_of(EIGHTH).install(old.dsn())
     grant(old.dsn(), ["app"])
     execute(
         old.dsn(), "select rdq.grant_access('gone', 'admin'); drop owned by gone; drop role gone"
@@ -332,7 +332,7 @@ def test_a_dropped_admin_in_a_dump_of_the_last_release_is_not_inherited(start, r
 def test_a_role_that_may_only_call_a_wrapper_keeps_its_access_in_an_upgrade(start, release_of):
     dsn = start().dsn()
     create_roles(dsn, ["Odd Name", "former"])
-    release_of(LATEST).install(dsn)
+    release_of(EIGHTH).install(dsn)
     grant(dsn, ["Odd Name", "former"])
     # "former" has a row that the audit does not explain, as if it had the OID of a dropped role.
     execute(
@@ -351,10 +351,10 @@ def test_a_role_that_may_only_call_a_wrapper_keeps_its_access_in_an_upgrade(star
     assert access(dsn) == {"Odd Name": "Odd Name", "former": "former"}
 
 
-def test_what_the_last_release_stored_works_and_moves(start, release_of):
+def test_what_0_7_0_stored_works_and_moves(start, release_of):
     old, new = start(), start()
     create_roles(old.dsn(), GRANTED)
-    release_of(LATEST).install(old.dsn())
+    release_of(EIGHTH).install(old.dsn())
     tokens = grant(old.dsn(), GRANTED)
     execute(old.dsn(), f"{CHANGES}; {LATE_CHANGE}")
 

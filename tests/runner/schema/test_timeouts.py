@@ -7,10 +7,9 @@ import psycopg
 import pytest
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from rdq_runner.database.version import NEEDED_SCHEMA
 from rdq_runner.schema.migrate import MigrationError, migrate
 from rdq_runner.schema.uninstall import holdings, uninstall
-from tests.runner.schema.releases import LATEST, SEVENTH
+from tests.runner.schema.releases import CURRENT_VERSION, LATEST, SEVENTH
 from tests.runner.schema.ways import execute, outlast, with_psql
 from tests.support.waiting import LONGEST_SECONDS
 
@@ -61,7 +60,7 @@ def test_a_release_is_upgraded_under_the_timeouts_of_its_database(bare, release_
     upgrade = partial(migrate, bare, LONGEST_SECONDS, reload=True)
     done = beside(bare, OPEN_TRANSACTION, "5.2s", upgrade)
 
-    assert done.version_after == NEEDED_SCHEMA
+    assert done.version_after == CURRENT_VERSION
     assert execute(bare, "select count(*) from rdq.tasks") == [(1,)]
 
 

@@ -278,6 +278,25 @@ def test_a_private_routine_outlives_its_version_by_an_hour(installed, old, call)
     assert execute(installed, left) == [(None, 1)]
 
 
+def test_a_public_function_or_view_that_the_source_has_lost_goes_at_once(
+    installed, usual_dump, next_release
+):
+    name = "watch/help.sql"
+    usual = schema_files.text(name)
+    next_release(
+        f"sql/{name}",
+        f"""{usual}
+        create function rdq._frames(twin point) returns integer return 1;
+        create view rdq.gone as select rdq._frames(twin => null);
+        create function rdq.all_gone() returns setof rdq.gone language sql as 'table rdq.gone';""",
+    )
+    migrate(installed)
+    assert execute(installed, "select * from rdq.all_gone()") == [(1,)]
+    next_release(f"sql/{name}", usual)
+    migrate(installed)
+    assert dump(installed) == usual_dump
+
+
 def test_a_private_function_that_comes_back_is_no_longer_retired(installed, usual_dump):
     execute(installed, "comment on function rdq._frames is 'Retired at 1 (Unix time)'")
     migrate(installed, reload=True)
@@ -356,14 +375,12 @@ def test_a_schema_with_newer_steps_is_left_alone(
 
 def test_functions_of_a_newer_version_are_left_alone(installed: str, next_release: Release) -> None:
     [[definition]] = execute(installed, "select pg_get_functiondef('rdq.version()'::regprocedure)")
-    [[version]] = execute(installed, "select rdq.version()")
-    newer = definition.replace(version, "999.0.0")
-    execute(installed, newer)
-    assert migrate(installed).version_after == "999.0.0"
+    execute(installed, definition.replace(f"0.2.{REVISION}", "0.2.9999"))
+    assert migrate(installed).version_after == "0.2.9999"
     with_the_statement(installed)
-    with pytest.raises(AssertionError, match=r"has version 999\.0\.0, these files only"):
+    with pytest.raises(AssertionError, match="has revision 9999, these files only"):
         with_psql(installed)
-    assert execute(installed, "select rdq.version()") == [("999.0.0",)]
+    assert execute(installed, "select rdq.revision()") == [(9999,)]
 
 
 def test_a_user_without_a_name_can_migrate(installed: str, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -11,11 +11,10 @@ from zipfile import ZipFile
 
 import pytest
 
-from tests.runner.schema.releases import PACKAGES
+from tests.runner.schema.releases import LATEST, PACKAGES
 from tests.runner.schema.ways import dump, execute, with_psql
 from tests.support import installs, pythons
 from tests.support.commands import ROOT
-from tests.surface.python import MODULES
 from tools import history
 
 pytestmark = pytest.mark.slow
@@ -42,15 +41,16 @@ async def main():
 
 asyncio.run(main())
 """
-LAST_WITHOUT_EXTRAS = "dbe82843"  # 0.5.0, in which rdq_runner had the command line
-# The names that users import, and for each class the name by which a pickle finds it.
+MODULES = (
+    *("rdq_runner", "rdq_runner.alembic", "rdq_runner.django", "rdq_runner.otel"),
+    *("rdq_runner.testing", "rdq_server"),
+)
+# The names that users import.
 NAMES = """
-import inspect, pkgutil, sys
+import pkgutil, sys
 for module in sys.argv[1:]:
     for name in pkgutil.resolve_name(module).__all__:
         print(f"{module}:{name}")
-        if inspect.isclass(value := pkgutil.resolve_name(f"{module}:{name}")):
-            print(f"{value.__module__}:{value.__qualname__}")
 """
 RESOLVE = "import pkgutil, sys; [pkgutil.resolve_name(name) for name in sys.argv[1:]]"
 COMMANDS = """
@@ -62,7 +62,8 @@ def walk(command, *words):
     if isinstance(command, click.Group):
         context = click.Context(command)
         for name in command.list_commands(context):
-            walk(command.get_command(context, name), *words, name)
+            if not (inner := command.get_command(context, name)).hidden:
+                walk(inner, *words, name)
 
 walk(main)
 """
@@ -159,12 +160,11 @@ def test_an_upgrade_by_pip_keeps_every_command_import_and_fixture_and_no_old_fil
     wheel, fresh, bare, server_dsn, tmp_path
 ):
     parts = (*PACKAGES, "LICENSE", "README.md", "pyproject.toml")
-    history.unpack(LAST_WITHOUT_EXTRAS, source := tmp_path / "release", *parts)
+    history.unpack(LATEST, source := tmp_path / "release", *parts)
     released = build(source, tmp_path / "dist")
     fresh("pip", "install", f"{released}[server,otel]", "alembic", "django", "pytest")
     fresh("rdq-runner", "migrate")
-    modules = [module for module in MODULES if module != "rdq_runner.sentry"]  # that is newer
-    names = fresh("python", "-c", NAMES, *modules).split()
+    names = fresh("python", "-c", NAMES, *MODULES).split()
     commands = fresh("python", "-c", COMMANDS).splitlines()
     assert "rdq_runner:Handlers" in names
     assert "dlq redrive" in commands

@@ -8,7 +8,7 @@ from psycopg.conninfo import make_conninfo
 
 from rdq_runner import migrate
 from rdq_runner.database.version import REVISION
-from tests.runner.schema.releases import FIFTH, FIRST, FOURTH, LATEST, SECOND, SEVENTH, SIXTH, THIRD
+from tests.runner.schema.releases import RELEASES, SIXTH
 from tests.runner.schema.ways import dump, execute, with_yoyo, with_yoyos_command, without_retired
 from tools import revision
 from tools.template import OWNER
@@ -18,7 +18,7 @@ def revision_of(dsn):
     return execute(dsn, "select rdq.revision()")[0][0]
 
 
-@pytest.mark.parametrize("commit", [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, LATEST])
+@pytest.mark.parametrize("commit", RELEASES)
 def test_yoyo_upgrades_each_release_that_it_has_installed(commit, release_of, bare, usual_dump):
     with_yoyo(bare, release_of(commit).folder / "migrations")
     [(_, task)] = execute(bare, "select rdq.create_queue('q'), rdq.submit('q', 'h', 'x'::text)")

@@ -159,15 +159,18 @@ def test_a_database_without_rdq_is_a_finding(database: str, db: Connection) -> N
     assert finding.advice == "rdq-runner migrate"
 
 
-@pytest.mark.parametrize("version", ["0.0.9", "0.2.0.dev0"])
-def test_an_older_schema_is_a_finding(database: str, db: Connection, version: str) -> None:
-    db.execute(
-        "create or replace function rdq.version() returns text immutable language sql"
-        f" return '{version}'".encode()
-    )
+@pytest.mark.parametrize(
+    ("change", "found"),
+    [
+        ("create or replace function rdq.version() returns text return '0.2.40'", "revision 40"),
+        ("drop function rdq.revision", "no revision"),
+    ],
+)
+def test_an_older_schema_is_a_finding(database, db, change, found):
+    db.execute(change)
     [finding] = examine(database)
     assert (finding.severity, finding.subject) == ("error", "schema")
-    assert version in finding.finding
+    assert found in finding.finding
 
 
 def test_a_lost_function_is_a_finding(database: str, db: Connection) -> None:

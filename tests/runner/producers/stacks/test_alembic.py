@@ -102,15 +102,15 @@ def test_a_schema_that_is_up_to_date_is_not_locked(
 
 
 def test_a_newer_schema_is_left_alone(connection: sqlalchemy.Connection, db: Connection) -> None:
-    db.execute("create or replace function rdq.version() returns text return '10.0.0.dev1'")
+    db.execute("create or replace function rdq.version() returns text return '0.2.9999'")
     upgrade(connection)
-    assert connection.exec_driver_sql("select rdq.version()").scalar() == "10.0.0.dev1"
+    assert connection.exec_driver_sql("select rdq.version()").scalar() == "0.2.9999"
 
 
 def test_an_upgrade_that_fails_says_why_in_a_few_lines(
     connection: sqlalchemy.Connection, db: Connection
 ) -> None:
-    db.execute("create or replace function rdq.version() returns text return '0.2.0.dev0'")
+    db.execute("create or replace function rdq.version() returns text return '0.2.40'")
     db.execute("alter table rdq.audit rename to gone")
     with pytest.raises(DBAPIError, match=r"was not changed.*rdq\.audit") as refusal:
         upgrade(connection)
