@@ -5,6 +5,7 @@
 --   state     the state in which its tasks were selected, such as 'dead'. 'parked' and 'again' mark tasks that were
 --             added later (parked.sql, and _next_round() in window.sql)
 --   fate      'done', or why its tasks were skipped. While it is null, the batch is pending
+--             (spare.sql also keeps an empty batch for each redrive that a purge or an archive has heeded)
 --   put off   still pending, but set aside until its lane or queue can take tasks; waits_for has the reason
 --
 -- The start of a run stores the ids of all selected tasks. A step deletes the first pending batches, and writes their

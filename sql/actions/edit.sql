@@ -33,7 +33,7 @@ begin
   -- Only dead letters can be edited or moved, so a run that changes its tasks leaves out the retrying ones: retried
   -- without the change, they would only fail again.
   if num_nonnulls(run.edit, run.to_queue, run.to_handler, run.to_handler_version) > 0
-    or rdq._clears_checkpoints(run)
+    or run.clear_checkpoint
   then
     run.states := array_remove(run.states, 'retrying');
   end if;

@@ -5,7 +5,6 @@
 --   undecided   sent by the run, and not yet counted as succeeded, dead or cancelled
 --   failing     undecided, with a failed attempt in this round
 --   at broker   sent back to a message broker, where it has neither failed again nor been presumed a success
---   trial       the first tasks must all succeed before the rest is sent (window.sql)
 --   in doubt    rdq cannot tell whether messages that it sent to a broker have failed again (brokers/doubt.sql)
 --
 -- A task may retry for hours before it dies, so failing tasks count against a redrive as well as dead ones. A halt
@@ -20,32 +19,25 @@ as $$
 declare
   ended constant bigint := run.round_succeeded + run.round_died;
   tried constant bigint := ended + failing + at_broker;
-  failing_share constant numeric :=
-    case when run.window_growth is not null or run.halt_at > 0.9 then run.halt_at::numeric when run.halt_at > 0 then 0.9 end;
+  failing_share constant numeric := case when run.window_growth is not null then 0.5 else 0.9 end;
 begin
   return case
     when not has_target then 'target_gone'
     when is_in_doubt then 'in_doubt'
-    when rdq._is_on_trial(run) and run.round_died + failing * run.halts_early::integer > 0 then 'trial_failed'
-    -- All tasks of the trial were cancelled, so it has not shown that the others would succeed.
-    when rdq._is_on_trial(run) and run.round_sent > 0 and run.round_succeeded = 0 and rdq._undecided(run) = 0 then 'trial_cancelled'
     -- A message that was sent back to its broker fails within seconds, but counts as a success only after minutes. So
     -- at_broker is in the denominator, or the early failures would seem to be all results.
-    when run.window_growth is null and ended >= run.halt_min and run.round_died >= run.halt_at * (ended + at_broker) then 'too_many_died'
+    when run.window_growth is null and ended >= run.halt_min and 2 * run.round_died >= ended + at_broker then 'too_many_died'
     when run.window_growth is not null and run.state_code = 'dead_head' then 'behind_dead'
     when tried >= run.halt_min and run.round_died + failing >= failing_share * tried then 'too_many_failing'
   end;
 end
 $$;
 
--- Tells whether a trial or slow start could still halt, if all its undecided tasks failed. While it could, the run is
+-- Tells whether a slow start could still halt, if all its undecided tasks failed. While it could, the run is
 -- not marked DONE, even if it has sent everything: only a halted run alerts people and can be resumed.
 create or replace function rdq._may_halt_yet(run rdq.run) returns boolean
 language sql immutable
-return case
-  when rdq._is_on_trial(run) then rdq._undecided(run) > 0
-  else run.window_growth is not null and rdq._judge(run, true, false, rdq._undecided(run), 0) is not null
-end;
+return run.window_growth is not null and rdq._judge(run, true, false, rdq._undecided(run), 0) is not null;
 
 -- Gathers the evidence for _judge(), and halts the run if that says so.
 create or replace function rdq._halted_if_failing(run rdq.run) returns rdq.run
@@ -63,7 +55,7 @@ begin
   doubt := rdq._doubt_of(run);
   failing := rdq._failing_in_round(run);
   if run.round_died + cardinality(failing) > 0 then
-    at_broker := rdq._count_at_broker(run.run_id, least((run.round_died + cardinality(failing)) / run.halt_at::numeric + 1, run.done)::bigint, failing);
+    at_broker := rdq._count_at_broker(run.run_id, least(2 * (run.round_died + cardinality(failing)) + 1, run.done), failing);
   end if;
   code := rdq._judge(
     run, run.to_queue is null or exists (select from rdq.queue q where q.queue = run.to_queue), doubt is not null, cardinality(failing), at_broker
@@ -185,10 +177,9 @@ create or replace function rdq._halt_in_words(run rdq.run, doubt text, failing u
 language plpgsql stable
 as $$
 declare
-  counted constant uuid[] := case when run.state_code = 'too_many_failing' or run.halts_early and run.state_code = 'trial_failed' then failing else '{}' end;
+  counted constant uuid[] := case when run.state_code = 'too_many_failing' then failing else '{}' end;
   failed constant bigint := run.round_died + cardinality(counted);
   tried constant bigint := run.round_succeeded + failed + at_broker;
-  trial constant bigint := run.round_succeeded + run.round_died + run.round_cancelled + rdq._undecided(run);
   -- Everybody who may see the run can read this text, but may have no access to to_queue. So it names error types only
   -- if the tasks have stayed in their own queue.
   cause constant text := rdq._failures_in_words(rdq._failures_again(run.run_id, counted, run.round_died, null), failed, names_types => run.to_queue is null);
@@ -196,10 +187,6 @@ begin
   return case run.state_code
     when 'target_gone' then format('its target queue "%s" no longer exists', run.to_queue)
     when 'in_doubt' then doubt
-    when 'trial_failed' then
-      format('%s of a %s of %s %s again%s', failed, run.window_name, trial, case failed when run.round_died then 'died' else 'failed' end, cause)
-    when 'trial_cancelled' then
-      format(case trial when 1 then 'its %2$s task was cancelled' else 'all %s %s tasks were cancelled' end, trial, run.window_name)
     when 'too_many_died' then format('%s of %s finished%s tasks died again%s', failed, tried, case when at_broker > 0 then ' or returned' end, cause)
     when 'behind_dead' then concat(nullif(failed, 0) || ' died again' || cause || '; ', 'its tasks wait behind dead letters in strict lanes')
     when 'too_many_failing' then format('%s of %s tried tasks failed again%s', failed, tried, cause)

@@ -82,6 +82,7 @@ begin
   run.states := '{dead}';
   run.queues := array[rdq._like(head.queue)];
   run := rdq._with_parked(run, array[head.id]);
+  perform rdq._mark_redrive(array[head.queue]) where run.matched > 0;
   -- Store the run, but leave even its first step to rdq.tick: the caller may be about to redrive these letters one by
   -- one.
   perform rdq._store_run(run), rdq._audit_run(run, 'start', reason, run.matched, filter => run.filter) where run.matched > 0;

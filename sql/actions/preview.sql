@@ -25,7 +25,7 @@ comment on function rdq.preview_run(text, jsonb, jsonb, uuid[], jsonb[], jsonb[]
 
 - `matched`: how many tasks it would take; `states` counts them by state
 - `groups`: their hundred largest causes, each with its most frequent messages and lanes. For dead letters that a filter selects the
-  counts are exact; otherwise they are estimated from 2,000 tasks.
+  counts are exact, unless some are left out as `redriving`; otherwise they are estimated from 2,000 tasks.
 - `warnings`: about tasks that are left out, that would probably die again, that have succeeded late, or that another run
   is about to take. Beyond 10,000 tasks, those about deadlines, dedupe keys, late successes and brokers
   are estimated from a sample of that size.
@@ -45,11 +45,12 @@ set plan_cache_mode = force_custom_plan
 as $$
 declare
   criteria constant jsonb := rdq._criteria(run);
+  spared constant uuid[] := rdq._spared_redrives(run);
   -- If true, the dead letters are counted by _preview(), which groups them by cause anyway, and not again by _choose().
   -- That count would be wrong if the verb leaves some matches out, or if recovery is trying some, which are then not in
   -- rdq.dead.
   by_groups constant boolean := task_ids is null and 'dead' = any (run.states) and run.verb not in ('archive', 'cancel')
-    and not (run.verb = 'redrive' and criteria ? 'lane')
+    and not (run.verb = 'redrive' and criteria ? 'lane') and spared = '{}'
     and not exists (select from rdq._letters_out(null) d where rdq._matches(d, criteria, run.queues));
   others rdq.run := run;
   counts jsonb;
@@ -62,14 +63,14 @@ begin
   perform rdq._analyze_flooded();
   others.states := array_remove(run.states, case when by_groups then 'dead' end);
   with part as materialized (
-    select c.* from rdq._choose(others, task_ids, case when others.states = '{dead}' then 0 end) c where others.states <> '{}'
+    select c.* from rdq._choose(others, task_ids, with_ids => others.states <> '{dead}') c where others.states <> '{}'
   )
   select coalesce(jsonb_agg(c), '[]'), array(select unnest(p.ids) from part p where p.state <> 'dead' or run.verb = 'cancel'),
     array(select unnest(p.ids) from part p where p.state = 'retrying')
   into counts, chosen, retrying
   from (select p.state, p.left_out, p.tasks, p.queues from part p) c;
   if by_groups or task_ids is null and run.verb <> 'cancel' and 'dead' = any (run.states)
-    and not counts @? '$[*] ? (@.state != "dead")'
+    and not counts @? '$[*] ? (@.state != "dead" || @.left_out == "redriving")'
   then
     select p.groups, p.counts into groups, classes from rdq._preview(criteria, run.queues) p;
     counts := counts || (
@@ -95,7 +96,14 @@ begin
   if groups is null or states - 'dead' <> '{}' then
     groups := rdq._sampled_groups(run, task_ids, chosen);
   end if;
-  warnings := rdq._rival_warnings(run, task_ids, chosen) || case run.verb
+  warnings := array(
+    select format(rdq._inflected(
+      '%s more {is|are} left out, because an unfinished redrive has yet to send {it|them}; '
+      'to take {it|them} too, cancel that redrive, or give {its id|their ids}', r.letters
+    ), r.letters)
+    from (select (left_out ->> 'redriving')::bigint) r (letters)
+    where r.letters > 0
+  ) || rdq._rival_warnings(run, task_ids, chosen) || case run.verb
     when 'redrive' then rdq._broker_warnings(run, task_ids) || rdq._task_warnings(run, task_ids, classes, retrying)
       || rdq._edit_warnings(run, task_ids)
       || case when states ? 'retrying' then rdq._retry_warnings(retrying) end || array(
@@ -109,6 +117,7 @@ begin
       select format('a strict lane waits for %s of them, and will go on without %s', count(*), rdq._inflected('{it|them}', count(*)))
       from rdq._letters_of(run, criteria, task_ids) d
       where exists (select from rdq.queue q where rdq._waits_for_dead(q) and q.queue = coalesce(criteria ->> 'queue', q.queue)) and d.blocks
+        and d.task_id not in (select rdq._yet_to_send(spared))
       having count(*) > 0
     )
   end || array(select w.warning from rdq._field_warnings(run.filter) w)
@@ -168,6 +177,10 @@ $$;
 create or replace function rdq._rival_warnings(run rdq.run, task_ids uuid[], chosen uuid[]) returns text[]
 language sql stable
 return array(
-  select format('%s also belong to %s %s, which has not finished: each is taken once, by whichever comes first', o.shared, o.verb, o.run_id)
+  select format('%s also belong to %s %s, which has not finished: %s', o.shared, o.verb, o.run_id, case
+    when run.verb = 'redrive' and (select rdq._spares(r) from rdq.run r where r.run_id = o.run_id)
+      then 'it will leave them to this redrive'
+    else 'each is taken once, by whichever comes first'
+  end)
   from rdq._rivals(run, task_ids, chosen, '-infinity') o
 );

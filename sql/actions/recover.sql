@@ -214,7 +214,7 @@ as $$
   where r.settled_at is null and r.finished_at is null and not r.is_recovery
     -- Ignore a plain slow start that has halted. It has only shown that the outage was not over, so recovery may take
     -- its tasks.
-    and not (r.state = 'HALTED' and r.window_growth is not null and r.halt_at = 0.5
+    and not (r.state = 'HALTED' and r.window_growth is not null
       and num_nonnulls(r.edit, r.to_queue, r.to_handler, r.to_handler_version, r.clear_checkpoint) = 0)
     and coalesce(r.filter ->> 'queue' = queue collate "C", rdq._permitted(queue, r.queues))
 $$;

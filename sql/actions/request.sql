@@ -54,7 +54,7 @@ declare
   moment constant timestamptz := clock_timestamp();
   run rdq.run := jsonb_populate_record(null::rdq.run, '{
     "state": "RUNNING", "is_listed": false, "matched": 0, "left_out": {}, "done": 0, "skipped_why": {}, "succeeded": 0, "died": 0,
-    "cancelled": 0, "reverted": 0, "out_of_order": false, "is_open": true, "in_order": false, "halt_at": 0.5, "halt_min": 20,
+    "cancelled": 0, "reverted": 0, "out_of_order": false, "is_open": true, "in_order": false, "halt_min": 20,
     "halts_early": false, "round_began_at": "-infinity", "round_sent": 0, "round_succeeded": 0, "round_died": 0, "round_cancelled": 0,
     "backlog": 0, "max_backlog": 0, "is_recovery": false}');
 begin
@@ -189,14 +189,21 @@ begin
 end
 $$;
 
+-- Returns the queues of the selected tasks. counts has the rows of _choose() as a JSON array.
+create or replace function rdq._selected_queues(counts jsonb) returns text[]
+language sql stable
+return array(
+  select distinct jsonb_object_keys(c.queues)
+  from jsonb_to_recordset(counts) c (left_out text, queues jsonb)
+  where c.left_out is null
+);
+
 -- Sets run.matched and run.left_out from counts, which has the rows of _choose() as a JSON array.
 create or replace function rdq._with_counts(run rdq.run, counts jsonb) returns rdq.run
 language plpgsql stable
 as $$
 declare
-  queues constant text[] := array(
-    select distinct jsonb_object_keys(c.queues) from jsonb_to_recordset(counts) c (left_out text, queues jsonb) where c.left_out is null
-  );
+  queues constant text[] := rdq._selected_queues(counts);
 begin
   select coalesce(sum(c.tasks) filter (where c.left_out is null), 0), coalesce(jsonb_object_agg(c.left_out, c.tasks) filter (where c.left_out is not null), '{}')
   into run.matched, run.left_out
@@ -236,10 +243,16 @@ create or replace function rdq._check_no_newer(run rdq.run, task_ids uuid[], see
 language plpgsql stable
 as $$
 declare
+  unsparing rdq.run := run;
   other record;
   news text;
 begin
-  for other in select o.* from rdq._rivals(run, task_ids, (select array_agg(p.task_id) from rdq._pending(run.run_id) p), seen_at) o loop
+  -- The preview has shown the letters of a later redrive too, so they count here, as they would if they were listed.
+  unsparing.is_listed := run.is_listed or rdq._spares(run);
+  for other in
+    select o.*
+    from rdq._rivals(unsparing, task_ids, (select array_agg(p.task_id) from rdq._pending(run.run_id) p), seen_at) o
+  loop
     raise sqlstate 'RD004' using
       column = 'seen_at',
       message = format('since you looked, %s has started a %s that takes %s of these %s; nothing was changed',

@@ -45,6 +45,10 @@ and `rdq.tick` the others, so a run goes on without its caller.
 failure, but a cancel goes by the time of the submit. Instead of a filter, or with one, `task_ids` lists up to a million tasks. One of
 the two is needed. Null is no list, so make one with `array(select ...)`: `array_agg` of no rows would leave the filter alone. `left_out` counts the ids that are not taken: by their state, or as `unknown`, `repeated` or `unmatched`.
 
+A purge or an archive by filter takes no letter that an unfinished redrive has yet to send, or would send again after a
+resume. It counts them as `redriving`: in `left_out`, or in `skipped_why` if the redrive begins later. By their ids, it
+takes them.
+
 `options` has any of:
 
 - `reason`: for the audit
@@ -100,6 +104,7 @@ begin
     where chosen.left_out is null;
     counts := counts || jsonb_build_object('left_out', chosen.left_out, 'tasks', chosen.tasks, 'queues', chosen.queues);
   end loop;
+  perform rdq._mark_redrive(rdq._selected_queues(counts)) where run.verb = 'redrive';
   run := rdq._with_counts(run, counts);
   if spread > interval '0' and run.matched > 0 then
     run.per_second := run.matched / extract(epoch from spread);
@@ -127,13 +132,12 @@ language plpgsql
 set lock_timeout = '5s'
 as $$
 begin
-  -- Unlike run.*, unnest() also reads a row that lacks a column: see _clears_checkpoints().
   if run.request_hash is null then
-    insert into rdq.run select * from unnest(array[run]);
+    insert into rdq.run select run.*;
     return true;
   end if;
   begin
-    insert into rdq.run select * from unnest(array[run])
+    insert into rdq.run select run.*
     on conflict (request_hash) where request_hash is not null do nothing;
     return found;
   exception when lock_not_available then

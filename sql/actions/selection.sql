@@ -4,13 +4,13 @@
 --   retrying  due after a failure                       archived    a dead letter that was put aside
 --   running   held by a worker                          succeeded   can be selected only by its id
 --
--- Previews, runs and the released calls that act at once all read it with _choose(). A task of a queue in which the caller is
--- no operator is never selected, and its id counts as unknown.
+-- Previews and runs read it with _choose(). A task of a queue in which the caller is no operator is never selected, and
+-- its id counts as unknown.
 
 -- Evaluates the selection of a run. Returns a row for each state of the selected tasks, with their number, their
--- numbers by queue, and their ids, oldest first; "most" limits the ids. Further rows count the tasks that are left out,
--- with the reason in left_out.
-create or replace function rdq._choose(run rdq.run, task_ids uuid[], most bigint default null)
+-- numbers by queue, and their ids, oldest first; the ids of a filter only if with_ids. Further rows count the tasks that
+-- are left out, with the reason in left_out.
+create or replace function rdq._choose(run rdq.run, task_ids uuid[], with_ids boolean default true)
 returns table (state text, left_out text, tasks bigint, queues jsonb, ids uuid[])
 language plpgsql stable
 set enable_nestloop = on
@@ -30,7 +30,7 @@ begin
   kind as materialized (
     select
       c.state, c.left_out, count(*) as tasks, array_agg(c.queue) filter (where not criteria ? 'queue') as queues,
-      array_agg(c.task_id order by c.at, c.seq, c.task_id) filter (where most is null or listed is not null) as ids
+      array_agg(c.task_id order by c.at, c.seq, c.task_id) filter (where with_ids or listed is not null) as ids
     from (
       select c.task_id, c.queue, c.state, c.left_out, c.at, 0::bigint as seq from chosen c where not keeps_order
       union all
@@ -49,12 +49,7 @@ begin
       (select jsonb_object_agg(q.queue, q.tasks) from (select q.queue, count(*) as tasks from unnest(k.queues) q (queue) group by 1) q),
       jsonb_build_object(coalesce(criteria ->> 'queue', ''), k.tasks)
     ),
-    case
-      when k.left_out is not null then null
-      when k.ids is not null then k.ids[:coalesce(most, k.tasks)]
-      -- Only the oldest few ids are wanted, so a second query reads them from an index, instead of sorting all.
-      else array(select c.task_id from chosen c where c.state = k.state and c.left_out is null order by c.at, c.task_id limit most)
-    end
+    case when k.left_out is null then k.ids end
   from kind k
   union all
   select null, case when t.queue is null then 'unknown' when t.state = any (run.states) then 'unmatched' else t.state end, count(*), null, null
@@ -86,6 +81,7 @@ as $$
   select
     d.task_id, d.queue, case when d.archived_at is null then 'dead' else 'archived' end, d.dead_at, d.lane_id, case when d.blocks then d.seq end,
     case
+      when rdq._spares(run) and d.task_id in (select rdq._yet_to_send(rdq._spared_redrives(run))) then 'redriving'
       when run.verb = 'archive' and d.blocks then 'blocking'
       -- An operator who names a lane wants it to continue where it has stopped. So letters that the lane has passed are
       -- left out, instead of making the whole call fail.

@@ -57,7 +57,7 @@ as $$
     t.matched, t.done, t.matched - t.done - t.skipped,
     t.skipped, r.skipped_why, r.left_out, t.succeeded, t.died, t.cancelled, t.undecided, rdq._window_size(r), h.held_up_by,
     rdq.cause_name(t.filter), s.*, o.*, t.state <> 'RUNNING' and (t.state <> 'DONE' or t.undecided = 0),
-    t.state = 'RUNNING' and h.held_up_by is null and (r.window_growth is not null or r.halts_early and rdq._is_on_trial(r)),
+    t.state = 'RUNNING' and h.held_up_by is null and r.window_growth is not null,
     array(
       select c.control
       from rdq._controls(t.verb) c
@@ -76,7 +76,6 @@ as $$
     ),
     case rdq._on_resume(r)
       when 'slowly' then concat('slowly', case when s.summary is not null then ', and those that failed again' end)
-      when 'on trial' then case when t.matched > t.done + t.skipped then format('a new %s first', r.window_name) end
     end,
     t.filter || jsonb_build_object('states', r.states),
     jsonb_strip_nulls(jsonb_build_object(
@@ -88,7 +87,7 @@ as $$
   from rdq._run(run_status.run_id, 'viewer') stored
   cross join lateral (select t.* from rdq._run_totals t where t.run_id = stored.run_id limit 1) t
   cross join lateral jsonb_populate_record(stored, jsonb_build_object('succeeded', t.succeeded, 'died', t.died, 'cancelled', t.cancelled)) r
-  cross join lateral (select case when r.settled_at is null then rdq._held_up_by(r.run_id) end offset 0) h (held_up_by)
+  cross join lateral (select case when r.settled_at is null then rdq._held_up_by(r) end offset 0) h (held_up_by)
   cross join lateral (
     select case
       when r.state = 'RUNNING' and r.stepped_at < statement_timestamp() - interval '1 minute' then 'no_tick'
@@ -105,10 +104,11 @@ comment on function rdq.run_status(uuid) is
 
 - `state_code`, `state_reason`: why it does not go on, as a code and a sentence. A running one waits for `window`, `pace`, `workers`,
   `lanes`, `queue_paused`, `locks`, `outcomes` or `no_tick`. A halted one has `too_many_failing`, `too_many_died`, `behind_dead`,
-  `in_doubt`, `target_gone`, `trial_failed` or `trial_cancelled`. After a pause or cancel, the sentence is the operator''s reason.
+  `in_doubt` or `target_gone`. After a pause or cancel, the sentence is the operator''s reason.
   For `window` and `outcomes`, it also counts the tasks that snooze, among 200.
 - `skipped_why`: `changed` by somebody else; `key_held`, because a live task has the dedupe key; `no_span`, because the task was submitted
-  after its own deadline; `withdrawn` by its producer; `out_of_order`; or `blocking` a strict lane
+  after its own deadline; `withdrawn` by its producer; `out_of_order`; `blocking` a strict lane; or `redriving`,
+  because a purge or an archive by filter leaves a letter to an unfinished redrive that has yet to send it
 - `max_out`: how many tasks its window lets out, or null if that is open
 - `held_up_by`: what keeps its tasks from starting, with the causes of `rdq.lanes`, such as `{"breaker": 20}`. It looks at 200 tasks.
 - `cause`: what it was started for, as `rdq.cause_name` gives it
@@ -169,12 +169,11 @@ $$;
 
 -- Counts the tasks of a redrive that their lane or queue keeps from starting, by reason, as in {"breaker": 20}. It
 -- looks at 200 tasks that the run has sent; if none of those is held, at the next 200 that it would send.
-create or replace function rdq._held_up_by(redrive_id uuid) returns jsonb
-language plpgsql stable security definer
-set search_path = pg_catalog, pg_temp
+create or replace function rdq._held_up_by(run rdq.run) returns jsonb
+language plpgsql stable
+-- Runs with the planner settings of run_status().
 as $$
 declare
-  run constant rdq.run := rdq._run(redrive_id, 'viewer');
   is_any_queue_held constant boolean := exists (select from rdq.queue q where rdq._queue_block(q) is not null);
   causes text[] := array(
     select w.cause

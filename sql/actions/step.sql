@@ -56,7 +56,7 @@ begin
   end if;
   run.stepped_at := clock_timestamp();
   run.state_code := null;
-  run := rdq._opened_if_proven(rdq._halted_if_failing(run));
+  run := rdq._halted_if_failing(run);
   if run.state <> 'RUNNING' then
     return rdq._saved(run);
   end if;
@@ -126,6 +126,13 @@ begin
   elsif hold <> 'changed' or wanted = 0 then
     run.state_code := coalesce(nullif(hold, 'changed'), room.limit_by);
     return run;
+  end if;
+  if rdq._spares(run) then
+    if rdq._may_miss_redrive(run) then
+      run.state_code := 'locks';
+      return run;
+    end if;
+    run := rdq._spare(run);
   end if;
   select h.closed, h.hold into closed, hold from rdq._closed(run, holds) h;
   while least(wanted, tasks_left, calls_left, bytes_left) > 0 loop
@@ -258,12 +265,12 @@ begin
   update rdq.run r
   set (
     state, state_code, state_reason, stepped_at, sent_at, stopped_at, finished_at, settled_at, done, skipped_why, succeeded, died,
-    cancelled, reverted, per_second, next_due_at, window_growth, is_open, in_order, round_began_at, round_first, round_sent,
+    cancelled, reverted, per_second, next_due_at, window_growth, in_order, round_began_at, round_sent,
     round_succeeded, round_died, round_cancelled, backlog, max_backlog, matched
   ) = (
     run.state, run.state_code, run.state_reason, run.stepped_at, run.sent_at, run.stopped_at, run.finished_at, run.settled_at, run.done,
-    run.skipped_why, run.succeeded, run.died, run.cancelled, run.reverted, run.per_second, run.next_due_at, run.window_growth, run.is_open,
-    run.in_order, run.round_began_at, run.round_first, run.round_sent, run.round_succeeded, run.round_died, run.round_cancelled,
+    run.skipped_why, run.succeeded, run.died, run.cancelled, run.reverted, run.per_second, run.next_due_at, run.window_growth,
+    run.in_order, run.round_began_at, run.round_sent, run.round_succeeded, run.round_died, run.round_cancelled,
     run.backlog, run.max_backlog, run.matched
   )
   where r.run_id = run.run_id;

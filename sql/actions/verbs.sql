@@ -25,7 +25,7 @@ return array(select v.verb from rdq._verbs() v);
 -- Applies the verb of a run to tasks that were selected in this state. Returns their ids grouped by fate: 'done',
 -- 'locked' by another transaction, 'changed' since they were selected, or the verb's reason to refuse, such as
 -- 'key_held'. entry describes the row to write into the audit for each queue; null writes none.
-create or replace function rdq._act(run rdq.run, state text, task_ids uuid[], entry jsonb default null)
+create or replace function rdq._act(run rdq.run, state text, task_ids uuid[], entry jsonb)
 returns table (fate text, ids uuid[])
 language plpgsql
 set enable_seqscan = off
@@ -54,7 +54,7 @@ begin
       select g.id from unnest(task_ids) g (id) where (select d.reason = 'BEHIND' and d.blocks from rdq.dead d where d.task_id = g.id)
     );
     run := rdq._unedited(run);
-  elsif state = 'dead' and run.run_id is not null and (run.is_listed or run.edit is not null or run.filter ? 'where') then
+  elsif state = 'dead' and (run.is_listed or run.edit is not null or run.filter ? 'where') then
     movable := rdq._unreverted(task_ids, run.began_at);
   end if;
   case
@@ -88,7 +88,7 @@ begin
         case when state <> 'succeeded' then run.began_at end,
         -- Stop after half of statement_timeout. The tasks that are left get the fate 'locked', so a later step takes
         -- them.
-        until => case when run.run_id is not null or not run.is_listed then statement_timestamp() + rdq._statement_timeout() / 2 end
+        until => statement_timestamp() + rdq._statement_timeout() / 2
       ) p;
   end case;
   perform rdq._archive(restored, 'infinity') where cardinality(restored) > coalesce(cardinality(moved), 0);
@@ -168,15 +168,9 @@ begin
     overrules_until => rdq._overrules_until(run)
   ) r;
   perform rdq._apply_edits(run, moved) where run.edit is not null and moved is not null;
-  perform rdq._clear_checkpoints(run, moved) where rdq._clears_checkpoints(run);
+  perform rdq._clear_checkpoints(run, moved) where run.clear_checkpoint;
 end
 $$;
-
--- Returns run.clear_checkpoint, which is true or null. A call of 0.7.0 that has waited for the upgrade passes a row
--- that it has built without this column. PL/pgSQL would fail to read it there, but in an array the row gains a null.
-create or replace function rdq._clears_checkpoints(run rdq.run) returns boolean
-language sql immutable
-return ((array[run])[1]).clear_checkpoint;
 
 -- Returns a copy of a run without its edit, its target and its cut-off time (began_at). It is used for parked letters,
 -- and for letters that the run sends a second time: both go as they are, whenever they died.
@@ -214,7 +208,6 @@ begin
   insert into rdq.redriven (task_id, life, redrive_id, sent_at, route)
   select d.task_id, d.life, run.run_id, moment, jsonb_build_object('seconds_left', extract(epoch from d.due_at - moment))
   from unnest(locked) d
-  where run.run_id is not null
   on conflict do nothing;
   return query select d.task_id, d.queue from unnest(locked) d;
 end
@@ -230,7 +223,7 @@ as $$
     filter => jsonb_set(entry -> 'filter', '{task_ids}', jsonb_agg(t.task_id), create_if_missing => false),
     before => nullif(entry -> 'before', 'null'), after => nullif(entry -> 'after', 'null')
   )
-  from (select t.task_id, coalesce(t.queue, entry ->> 'queue') collate "C" as queue from unnest(task_ids, queues) t (task_id, queue)) t
+  from (select t.task_id, t.queue collate "C" as queue from unnest(task_ids, queues) t (task_id, queue)) t
   group by t.queue
   order by t.queue
 $$;

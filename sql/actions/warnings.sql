@@ -211,7 +211,7 @@ language plpgsql stable
 -- Runs with the planner settings of _edit_warnings().
 as $$
 begin
-  if rdq._clears_checkpoints(run) then
+  if run.clear_checkpoint then
     return '{}';
   elsif not rdq._outdates_checkpoints(run) then
     return array(

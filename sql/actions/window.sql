@@ -2,16 +2,13 @@
 --
 --                 first   growth   is open                          halts (judge.sql)
 --   slow start    10      1        never                            when half of the tried tasks are failing or dead
---   a trial       any     none     once the first have succeeded    when one of the first dies, or with halts_early fails
 --   no guard                       from the start                   when half have died, or nine in ten are failing
 --
 -- Slow start earns its speed, as a connection does in TCP: an unfixed bug meets ten tasks, and a good fix doubles the
--- speed with every round trip. In a broker's source a success takes minutes, so each allows ten more. Only the older
--- functions in sql/compat ask for a trial.
+-- speed with every round trip. In a broker's source a success takes minutes, so each allows ten more.
 --
--- A task that snoozes has proved nothing, and may still fail, so a trial waits for it. A slow start sends another task
--- in its place, or ten long snoozes would hold up all the rest. _places_of_snoozes() limits these replacements, in case
--- the tasks fail after their snoozes.
+-- A task that snoozes has proved nothing. A slow start sends another task in its place, or ten long snoozes would hold
+-- up all the rest. _places_of_snoozes() limits these replacements, in case the tasks fail after their snoozes.
 --
 -- A resume begins a new round: the window shrinks to its first size, and the counts round_* of rdq.run restart at zero.
 -- A slow start then sends a new sample of first tasks, then the rest, and last the tasks that were failing or dead, so
@@ -26,11 +23,9 @@ create or replace function rdq._with_slow_start(run rdq.run) returns rdq.run
 language plpgsql immutable
 as $$
 begin
-  run.window_name := 'slow start';
   run.window_first := 10;
   run.window_growth := 1;
   run.is_open := false;
-  run.halt_at := 0.5;
   run.halt_min := 10;
   return run;
 end
@@ -59,15 +54,10 @@ create or replace function rdq._undecided(run rdq.run) returns bigint
 language sql immutable
 return case run.verb when 'redrive' then run.done - run.succeeded - run.died - run.cancelled else 0 end;
 
--- Tells whether a run is in a trial: it sends no more until all its first tasks have succeeded.
-create or replace function rdq._is_on_trial(run rdq.run) returns boolean
-language sql immutable
-return not run.is_open and run.window_growth is null;
-
 -- Returns how many tasks a run may have out (sent, and not succeeded), or null if there is no limit.
 create or replace function rdq._window_size(run rdq.run) returns bigint
 language sql immutable
-return case when not run.is_open then run.window_first + coalesce(run.window_growth, 0) * run.round_succeeded end;
+return run.window_first + run.window_growth * run.round_succeeded;
 
 -- Returns how many extra tasks a slow start may send, in place of tasks of this round that wait for the end of a
 -- snooze.
@@ -83,7 +73,7 @@ declare
   most_out constant integer := 100;
   moment constant timestamptz := clock_timestamp();
 begin
-  if run.window_growth is null or (rdq._window_size(run) < most_out) is not true then
+  if (rdq._window_size(run) < most_out) is not true then
     return 0;
   end if;
   -- Reads the index redriven_undecided. Tasks of earlier rounds take no place in the current window, so their snoozes
@@ -108,12 +98,11 @@ language plpgsql
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
-  first_left constant bigint := run.round_first - run.round_sent;
 begin
   -- The first tasks of a round are all sent in one step, however slow the pace, so that they can be judged together.
   -- The pace still spaces their due times.
-  if not run.is_open and not run.in_order and (run.round_sent = 0 or rdq._is_on_trial(run)) then
-    tasks := greatest(first_left, 0);
+  if not run.is_open and not run.in_order and run.round_sent = 0 then
+    tasks := run.window_first;
     limit_by := 'window';
     return;
   end if;
@@ -135,22 +124,6 @@ begin
 end
 $$;
 
--- Ends a trial, by setting is_open, once all its tasks have ended without a halt and one has succeeded, or if it has
--- nothing left to try.
-create or replace function rdq._opened_if_proven(run rdq.run) returns rdq.run
-language plpgsql stable
-as $$
-begin
-  if run.state = 'RUNNING' and rdq._is_on_trial(run) then
-    run.is_open := case
-      when rdq._has_pending(run.run_id) then rdq._undecided(run) = 0 and run.round_succeeded > 0 and run.round_sent >= run.round_first
-      else rdq._undecided(run) = 0 or run.round_sent = 0
-    end;
-  end if;
-  return run;
-end
-$$;
-
 -- Starts a round of a run: resets the counts round_* and max_backlog, and so the window. Unless the run keeps an order
 -- or has no window, it moves the sample of _first_tasks() to the front of the pending batches.
 create or replace function rdq._begin_round(run rdq.run) returns rdq.run
@@ -158,7 +131,6 @@ language plpgsql
 as $$
 declare
   first record;
-  chosen integer := 0;
 begin
   run.round_sent := 0;
   run.round_succeeded := 0;
@@ -167,11 +139,7 @@ begin
   run.max_backlog := coalesce(run.window_first, 0);
   for first in select f.* from rdq._first_tasks(run) f where not run.is_open and not run.in_order loop
     perform rdq._move_to_front(run.run_id, first.state, first.task_ids);
-    chosen := chosen + cardinality(first.task_ids);
   end loop;
-  -- A trial waits for each of its tasks, so it has only those that _first_tasks() found able to start, even if they are
-  -- fewer than window_first.
-  run.round_first := case when rdq._is_on_trial(run) and chosen > 0 then chosen else run.window_first end;
   return run;
 end
 $$;
@@ -185,14 +153,12 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  is_trial constant boolean := rdq._is_on_trial(run);
-  -- A slow start chooses from a sample of about 2,000 pending tasks, one in every "stride". A trial looks at all.
-  stride constant bigint := case when is_trial then 1 else greatest((run.matched - run.done) / 2000, 1) end;
+  -- It chooses from a sample of about 2,000 pending tasks, one in every "stride".
+  stride constant bigint := greatest((run.matched - run.done) / 2000, 1);
 begin
-  -- A stratified sample. For a slow start, each cause gets a share in proportion to the square root of its size, and so
-  -- does each lane within a cause. So a small cause is tried, but many causes of one letter do not crowd out a large
-  -- one. Within a lane, the tasks come in turn from each decile of age. In a trial one failure halts the run, so all
-  -- causes get the same share, and the newest tasks are chosen, which are most like those to come.
+  -- A stratified sample. Each cause gets a share in proportion to the square root of its size, and so does each lane
+  -- within a cause. So a small cause is tried, but many causes of one letter do not crowd out a large one. Within a
+  -- lane, the tasks come in turn from each decile of age.
   return query
   with sample as materialized (
     select p.task_id, p.state, t.*, uuid_hash_extended(p.task_id, 0) as lot, ntile(10) over (order by t.at) as age
@@ -200,10 +166,7 @@ begin
     cross join lateral (
       select d.fingerprint, d.lane_id, d.dead_at as at
       from rdq.dead d
-      where p.state = 'dead' and d.task_id = p.task_id and (not is_trial or (
-        (select rdq._span(k.give_up_at, k.run_at, k.created_at) > interval '0' from rdq.task k where k.id = d.task_id) is not false
-        and (d.lane_id is null or not rdq._is_behind(d))
-      ))
+      where p.state = 'dead' and d.task_id = p.task_id
       union all
       select '', d.lane_id, d.due_at from rdq.due d where p.state = 'retrying' and d.task_id = p.task_id
       limit 1
@@ -215,10 +178,9 @@ begin
     select s.*, row_number() over (partition by s.fingerprint, s.lane_id, s.age order by s.lot) as place from sample s
   ),
   by_lane as (
-    select a.task_id, a.state, a.fingerprint, a.lot, case
-      when is_trial then -extract(epoch from a.at)
-      else ((row_number() over (lane order by a.place, a.lot) - 0.5) / sqrt(count(*) over lane))::numeric
-    end as place
+    select
+      a.task_id, a.state, a.fingerprint, a.lot,
+      ((row_number() over (lane order by a.place, a.lot) - 0.5) / sqrt(count(*) over lane))::numeric as place
     from by_age a
     window lane as (partition by a.fingerprint, a.lane_id)
   ),
@@ -227,7 +189,7 @@ begin
     from by_lane l
     window cause as (partition by l.fingerprint)
     order by
-      (row_number() over (cause order by l.place, l.task_id desc) - 0.5) / case when is_trial then 1 else sqrt(count(*) over cause) end,
+      (row_number() over (cause order by l.place, l.task_id desc) - 0.5) / sqrt(count(*) over cause),
       count(*) over cause desc, l.lot
     limit run.window_first
   )
@@ -236,13 +198,12 @@ end
 $$;
 
 -- Decides how a paused or halted run continues if it is resumed: 'slowly' (a new slow start), 'as before' (the same
--- round), 'on trial' (a new trial) or 'open' (without a window).
+-- round) or 'open' (a new round without a window).
 create or replace function rdq._on_resume(run rdq.run) returns text
 language sql immutable
 return case
   when run.window_growth is not null then 'slowly'
   when run.state <> 'HALTED' then 'as before'
-  when rdq._is_on_trial(run) and run.halts_early then 'on trial'
   else 'open'
 end;
 
@@ -264,13 +225,8 @@ begin
   perform rdq._fail_doubted(run);
   run := rdq._count_outcomes(run);
   run.round_began_at := clock_timestamp();
-  run.is_open := how = 'open';
   delete from rdq.batch b where b.run_id = run.run_id and b.fate is null and b.state = 'again';
-  if how = 'on trial' then
-    perform rdq._bring_forward(array(
-      select f.task_id from rdq._failing_again(run.run_id, null) f where not rdq._is_snoozing(f.task_id)
-    ), run.per_second);
-  elsif how = 'slowly' and not run.is_recovery then
+  if how = 'slowly' and not run.is_recovery then
     -- Queue the run's failing and dead tasks to be sent again. One statement reads both kinds, so a task that dies
     -- meanwhile is not missed. Reads the index dead_by_redrive.
     perform rdq._add_batch(run.run_id, rdq._end_place(run.run_id, at_front => run.in_order), 'again', array(

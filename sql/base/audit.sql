@@ -62,7 +62,7 @@ return case
 end;
 
 comment on function rdq.audit_verb(text) is
-'Returns the verb of a row of the audit, whichever call has written it: `redrive`, `cancel`, `archive`, `restore`, `purge` or
+'Returns the verb of a row of the audit, whatever its `action` is called: `redrive`, `cancel`, `archive`, `restore`, `purge` or
 `erase`. It is null for every other `action`, such as the pause of a run. Both the start of a run and its batches have a verb.';
 
 -- Writes a row of the audit. Everything that is audited goes through this function. Keeps at most 4 KiB of a reason.

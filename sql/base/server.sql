@@ -1,5 +1,5 @@
 -- Server: what rdq-server asks under its own login, besides checking tokens: whether a session of the console has
--- ended, and whether a request has been seen before. Each answer is only a yes or a no.
+-- ended, and whether a task exists. Each answer is only a yes or a no.
 --
 -- A session is a signed cookie, which the database never sees. Only a sign-out is stored, until the cookie has expired.
 
@@ -67,5 +67,5 @@ end
 $$;
 
 comment on function rdq.known_tasks(uuid[]) is
-'Returns those of the ids that belong to a task. With it, the server finds the tasks of an `Idempotency-Key` that was
-stored with its quotes. Errors: RD007.';
+'Returns those of the ids that belong to a task. A server may ask it before a submit with an `Idempotency-Key`.
+Errors: RD007.';

@@ -106,7 +106,7 @@ as $$
 declare
   undecided constant bigint := run.done - run.died - run.cancelled;
 begin
-  -- No doubt after a success. Nor if a run without slow start or trial has sent fewer than ten tasks: so few strangers
+  -- No doubt after a success. Nor if a run without slow start has sent fewer than ten tasks: so few strangers
   -- cannot be told from the everyday failures of a source.
   if run.verb <> 'redrive' or run.succeeded > 0 or (run.window_first is null and run.done < 10)
     or not exists (select from rdq.source s where s.strangers > 0)

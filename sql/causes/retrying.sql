@@ -50,7 +50,7 @@ begin
       bool_or(r.is_sample) as estimated, array_agg(distinct r.queue) as queues, min(r.first_failed_at) as first_at,
       max(r.failed_at) as last_at, min(r.due_at) as next_at, array_agg(r.task_id) as ids, array_agg(r.message) as texts,
       array_agg(r.lane) as names, array_agg(r.held_by) as holds, array_agg(r.weight) as weights
-    from (select r.* from rdq._retrying(rdq._retry_filter(filter, 'viewer')) r order by r.failed_at desc, r.task_id desc) r
+    from (select r.* from rdq._retrying(rdq._retry_filter(filter)) r order by r.failed_at desc, r.task_id desc) r
     group by r.fingerprint
     order by size desc, r.fingerprint
     limit max_rows
@@ -126,7 +126,7 @@ begin
     b.spent, b.attempt_limit, b.limit_reason, r.due_at, r.held_by, r.is_sample, rdq._page(r.due_at, r.task_id)
   from (
     select r.*
-    from rdq._retrying(rdq._retry_filter(filter, 'viewer')) r
+    from rdq._retrying(rdq._retry_filter(filter)) r
     where after is null or (r.due_at, r.task_id) > (last_row.at, last_row.task_id)
     order by r.due_at, r.task_id
     limit max_rows
@@ -212,16 +212,16 @@ as $$
   where a.life = _last_failure.life and a.outcome <> 'SUCCEEDED'
 $$;
 
--- Reads a filter over retrying tasks. Refuses (RD001, RD002, RD007) one that is not valid, or names a queue in which the
--- caller lacks the capability.
-create or replace function rdq._retry_filter(filter jsonb, capability text) returns jsonb
+-- Reads a filter over retrying tasks. Refuses (RD001, RD002, RD007) one that is not valid, or names a queue that the
+-- caller may not see.
+create or replace function rdq._retry_filter(filter jsonb) returns jsonb
 language plpgsql stable
 as $$
 begin
   perform rdq._check_keys('filter', filter, array(select k.key from rdq._filter_keys() k where k.of_retrying));
   filter := rdq._read_filter(filter);
   if filter ? 'queue' then
-    perform rdq._require(capability, filter ->> 'queue'), rdq._queue(filter ->> 'queue');
+    perform rdq._require('viewer', filter ->> 'queue'), rdq._queue(filter ->> 'queue');
   end if;
   return filter;
 end

@@ -52,19 +52,6 @@ as $$
   ))
 $$;
 
--- Pauses a queue for a drain, unless it is paused. own_reason is the reason of an operator's pause on the old node, if
--- any; the pause then outlasts the drain. Only the drain command of earlier releases calls this function.
-create or replace function rdq._pause_for_drain(node text, queue text, own_reason text) returns void
-language plpgsql
-as $$
-begin
-  perform from rdq.queue q where q.queue = _pause_for_drain.queue collate "C" and q.paused_at is null for no key update;
-  if found then
-    perform rdq._set_pause(queue, true, coalesce(own_reason, rdq._drain_reason(node)));
-  end if;
-end
-$$;
-
 -- Deletes these tasks from this node, up to about 4 MiB of them, and returns their envelopes. Leaves those that are
 -- locked, or whose handler may still run. A task that waits for an extra attempt is first put back as it was before
 -- that. If recovery follows a task, its envelope gets recover_since: since when the queue has had the setting recover.

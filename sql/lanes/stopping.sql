@@ -138,6 +138,4 @@ $$;
 -- Tells whether a failure was reported while its handler may still run.
 create or replace function rdq._is_still_running(failure jsonb) returns boolean
 language sql immutable
--- Python runners and Go workers before 0.3.0 do not send still_running. For them, the error type rdq_runner.TimedOut
--- means that the handler runs on. Newer workers send the key, and then the type is ignored.
-return coalesce(rdq._is_set(failure ->> 'still_running'), failure ->> 'type' = 'rdq_runner.TimedOut', false);
+return coalesce(rdq._is_set(failure ->> 'still_running'), false);

@@ -82,7 +82,7 @@ end
 $$;
 
 -- Tells whether a caller who may access the queues in patterns may see a run, of any verb, with this run.queues and
--- run.filter. Do not rename it: views call it with their reader's rights, and grants made by hand are for this name.
+-- run.filter. Views call it with their reader's rights.
 create or replace function rdq._may_see_redrive(queues text[], filter jsonb, patterns text[]) returns boolean
 language sql immutable
 -- Yes if the caller has access to all queues, to every queue that the run's creator had, or to the queue of its filter.
@@ -100,7 +100,7 @@ begin
   if not found or not rdq._may_see_redrive(run.queues, run.filter, rdq._queue_patterns(capability)) then
     raise sqlstate 'RD003' using
       message = format('%s %s does not exist', coalesce(verb, 'run'), coalesce(run_id::text, 'null')),
-      hint = format('To list the %1$ss: select * from rdq.%1$ss;', coalesce(verb, 'run'));
+      hint = 'To list the runs: select * from rdq.runs;';
   end if;
   return run;
 end

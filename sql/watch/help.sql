@@ -1,4 +1,4 @@
--- Help: today's public functions and views, for somebody in psql. \df would also list the private and the superseded ones.
+-- Help: the public functions and views, for somebody in psql. \df would also list the private ones.
 
 create or replace view rdq.help with (security_barrier) as
 select t.topic, o.verb || o.name || o.mark as name, s.clause as summary
@@ -33,8 +33,8 @@ left join lateral (
   where o.name ~ t.names
   order by t.place limit 1
 ) t on true
-where o.name !~ '^_' and o.comment !~ 'Superseded by '
+where o.name !~ '^_' and o.comment is not null
 order by t.place, o.name, o.mark;
 
-comment on view rdq.help is 'Today''s functions and views by topic, a line each. The name of a function ends with `()`.
+comment on view rdq.help is 'The functions and views by topic, a line each. The name of a function ends with `()`.
 That of a procedure also begins with `call`.';
