@@ -68,10 +68,11 @@ def own(site: Site) -> Scene:
 
 
 def told(response: httpx.Response) -> tuple[int, list[str], str]:
-    """Return all that an answer says, except for the names that the request had itself."""
+    """Return all that an answer says, except for its time and the names that the request had."""
     text, sent = response.text, f"{response.request.url} {response.request.content!r}"
     for name in re.findall(r"foreign-\w+|[0-9a-f-]{36}", sent):
         text = text.replace(name, "?")
+    text = re.sub(r'"seen_at":"[^"]*"', "?", text)  # of a preview
     assert response.is_success or not re.search("rdq_role|rdq_login|grant_access", text)
     return response.status_code, sorted(response.headers), text
 
