@@ -33,8 +33,16 @@ PREVIEW = "select matched, left_out from rdq.preview_run(%s, %s, %s)"
 START = (
     "select run_id, state, matched, done, left_out from rdq.start_run(%s, %s, %s, max_tasks => %s)"
 )
-YET_TO_BE_SENT = """
-select p.task_id from rdq.run r, rdq._pending(r.run_id) p
+# How far its ticks have got is not promised, so the model asks. A slow start keeps what died again.
+HELD_BY_REDRIVES = """
+select t.task_id
+from rdq.run r
+cross join lateral (
+  select p.task_id from rdq._pending(r.run_id) p
+  union all
+  select d.task_id from rdq.dead d
+  where d.redrive_id = r.run_id and d.reason <> 'CANCELLED' and r.window_growth is not null
+) t
 where r.verb = 'redrive' and r.finished_at is null
 """
 STATES = {None: None, "PENDING": ["waiting", "retrying"], "IN_FLIGHT": ["running"]}
@@ -165,13 +173,16 @@ class Operators(World):
         purge: int,
         to_queue: str | None,
     ) -> None:
-        dead = self.model.with_status("DEAD", [queue])
-        matching = [task for task in dead if reason in (None, task.dead_reason)]
+        def matching() -> list[Task]:
+            dead = self.model.with_status("DEAD", [queue])
+            return [task for task in dead if reason in (None, task.dead_reason)]
+
+        # Some purges come right after a redrive that has left letters to the ticks.
+        if not purge or limit < ALL:
+            letters = [task for task in matching() if reason or task.dead_reason != "CANCELLED"]
+            self.redrive_by_filter(letters, queue, reason, slow_start, limit, dry_run, to_queue)
         if purge:
-            self.purge_by_filter(matching, queue, reason, purge, dry_run)
-        else:
-            matching = [task for task in matching if reason or task.dead_reason != "CANCELLED"]
-            self.redrive_by_filter(matching, queue, reason, slow_start, limit, dry_run, to_queue)
+            self.purge_by_filter(matching(), queue, reason, purge, dry_run)
 
     def redrive_by_filter(
         self,
@@ -257,9 +268,17 @@ class Operators(World):
         assert counts == [len(free), len(purged), left_out]
 
     def yet_to_be_sent(self, letters: list[Task]) -> list[Task]:
-        """Return those that a redrive still has before it. The model knows only which it may."""
-        pending = {task_id for (task_id,) in self.database.rows(YET_TO_BE_SENT)}
-        return [task for task in letters if task.id in pending and self.model.may_be_sent(task)]
+        """Return those that an unfinished redrive holds, or that are parked behind such a one."""
+        held = {task_id for (task_id,) in self.database.rows(HELD_BY_REDRIVES)}
+
+        def follows_a_held_one(letter: Task) -> bool:
+            lane = [
+                t for t in self.model.in_lane(letter.queue, letter.lane) if self.model.blocks(t)
+            ]
+            is_parked = letter.dead_reason == "BEHIND" and letter in lane
+            return is_parked and any(task.id in held for task in lane[: lane.index(letter)])
+
+        return [task for task in letters if task.id in held or follows_a_held_one(task)]
 
     @rule(queue=QUEUE, changes=CHANGES)
     def alter_queue(self, queue: str, changes: dict[str, Any]) -> None:

@@ -13,6 +13,8 @@ PAGES_FOR_A_LIST = 3_000
 """A hundred rows, each with its task and its attempts; before them a look at the newest 11,000."""
 PAGES_FOR_A_COUNT = 2_500
 """The index of causes, a thousand pages for a million; and the ends of a hundred groups."""
+PAGES_FOR_A_SAMPLE = 3_500
+"""The messages and lanes of a hundred groups come from 3,000 letters, each on a page of its own."""
 PAGES_FOR_THE_TABLE = 35_000
 """Where no vacuum has seen the table, so that its indexes cannot answer alone."""
 
@@ -106,8 +108,9 @@ def test_a_cause_that_is_too_new_for_the_statistics_is_counted_from_an_index(
     db.execute("vacuum analyze rdq.dead, rdq.audit")
     die(db, 20_000, "fedcba9876543210")
     db.execute("vacuum rdq.dead")
-    groups = """select * from rdq.dlq_groups('{"fingerprint": "fedcba9876543210"}')"""
-    assert not measure(db, "with old statistics", [Look(groups, 1, 1_000)])
+    assert not measure(
+        db, "with old statistics", groups("'fingerprint', 'fedcba9876543210'", 1, 1_000)
+    )
 
 
 def test_a_look_at_a_redrive_reads_neither_other_dead_letters_nor_later_pages(
@@ -152,14 +155,22 @@ def die(
     )
 
 
+def groups(conditions: str, rows: int, pages: int) -> list[Look]:
+    """The count behind rdq.dlq_groups alone, and the whole call, which also reads a sample."""
+    given = f"jsonb_build_object({conditions})"
+    count = (
+        f"select g.* from rdq._visible_filter({given}) f, rdq._queue_patterns('viewer') p,"
+        " rdq._count_groups(f, p, 100, null) n, rdq._dead_letter_groups(f, p, n) g"
+    )
+    whole = f"select * from rdq.dlq_groups({given})"
+    return [Look(count, rows, pages), Look(whole, rows, pages + PAGES_FOR_A_SAMPLE)]
+
+
 def looks(pages_for_a_count: int) -> list[Look]:
     """All looks; some of them must count."""
 
     def lists(conditions: str) -> str:
         return f"select * from rdq.dlq_list(jsonb_build_object({conditions}))"
-
-    def groups(conditions: str) -> str:
-        return f"select * from rdq.dlq_groups(jsonb_build_object({conditions}))"
 
     last_of_yesterday = f"select page from rdq.dlq_list(jsonb_build_object({UNTIL_YESTERDAY}), 1)"
     trends = "select * from rdq.dead_letter_trends"
@@ -170,14 +181,14 @@ def looks(pages_for_a_count: int) -> list[Look]:
             Look(lists(given), rows, PAGES_FOR_A_LIST + pages_for_a_count)
             for given, rows in GLOBS.items()
         ],
-        Look(groups(""), 100, pages_for_a_count),
-        Look(groups("'since', '-infinity'"), 100, pages_for_a_count),
-        Look(groups("'queue', 'q1'"), 100, pages_for_a_count),
-        Look(groups("'handler', 'rare'"), 1, PAGES_FOR_A_COUNT),
+        *groups("", 100, pages_for_a_count),
+        *groups("'since', '-infinity'", 100, pages_for_a_count),
+        *groups("'queue', 'q1'", 100, pages_for_a_count),
+        *groups("'handler', 'rare'", 1, PAGES_FOR_A_COUNT),
         Look("select * from rdq.dlq_totals('{}', 'code_version')", 4, pages_for_a_count),
         Look("select rdq.full_id('01890000-0000-7000-8000-0000000f424')", 1, 200),
         # A day has 33,000, which are on so many pages of the table and its index.
-        Look(groups("'since', now() - interval '1 day'"), 100, 2_500),
+        *groups("'since', now() - interval '1 day'", 100, 2_500),
         Look("select * from rdq.dlq_timeline(max_rows => 100)", 100, 1_500),
         # 500 causes in each of 25 hours. Up to 120 of them are growing, the more the faster the
         # million was built, and for each of these the newest dead letter is looked up.

@@ -56,7 +56,7 @@ LOOKS = {
         12_000,
     ),
     "select rdq.cause_name(filter) from rdq.run": ("E in h", 50),
-    "select count(*) from rdq.run, rdq.cause_standing(filter, 1000)": ("499", 80_000),
+    "select count(*) from rdq.run, rdq.cause_standing(filter)": ("100", 80_000),
 }
 
 

@@ -23,6 +23,7 @@ PAGES = {
     "select * from rdq.queue_overview()": 20_000,
     "select * from rdq.snooze_stats()": 10_000,
     "select * from rdq.doctor()": 20_000,
+    "select rdq.advance_run(run_id, 2000) from rdq.runs": 100_000,
 }
 
 # One partner is down. Beside it, 30 tasks of another lane and 2 of another queue have other causes.
@@ -71,6 +72,8 @@ def _looks(db: Connection, size: int) -> Costs:
     groups = db.execute("select error_type, count from rdq.retry_groups()").fetchall()
     assert [error_type for error_type, _ in groups] == ["ConnectError", "Rejected", "KeyError"]
     assert [count for _, count in groups] == [pytest.approx(size, rel=0.05), 30, 2]
+    db.execute("""select rdq.start_run(
+        'redrive', '{"queue": "q"}', '{"slow_start": false}', max_tasks => 1)""")
     for query, most in PAGES.items():
         with pages.counted(db) as touched:
             began_at = time.perf_counter()
