@@ -40,8 +40,6 @@ BUFFERS = {
     "/archive": 500,
     "/archive/export.jsonl": 1_000,
     "/dead-letters/export.jsonl?task_ids={task_id}": 1_000,
-    "/retries": 8_500,
-    "/retries/{fingerprint}": 77_000,
     "/runs": 500,
     "/runs/{run_id}": 500,
     # A third is for rdq.why, which also reads the handler's policy and the counts of the life.
@@ -76,7 +74,9 @@ def check_console(site: Site) -> None:
         "task_id": "01890000-0000-7000-8000-000000000001",
         "run_id": site.value("select run_id from rdq.runs where verb = 'redrive'"),
     }
-    site.value("select rdq.cancel_run(run_id) from rdq.runs where verb = 'purge'")
+    site.value(
+        "select rdq.cancel_run(run_id) from rdq.runs where verb = 'purge' and state = 'RUNNING'"
+    )
     site.value("select rdq.archive(task_id) from rdq.dlq_list(max_rows => 1)")
     # Until a vacuum, a count reads every row of the pages from which the purge has deleted.
     site.db.execute("vacuum (index_cleanup on) rdq.dead")
