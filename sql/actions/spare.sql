@@ -61,7 +61,10 @@ begin
     return query
     select x.task_id
     from (
-      select h.lane_id, min(h.seq) as seq from rdq._letters_among(own, '{dead}') h where h.blocks group by h.lane_id
+      select h.lane_id, min(h.seq) as seq
+      from rdq.dead h
+      where h.blocks and (h.task_id in (select unnest(own))) is true
+      group by h.lane_id
     ) h
     cross join lateral (
       select x.task_id, x.reason from rdq.dead x where x.lane_id = h.lane_id and x.blocks and x.seq > h.seq offset 0
@@ -100,8 +103,11 @@ begin
     select b.batch_id, b.place, b.state, b.waits_for, s.kept, s.spared
     from rdq.batch b
     cross join lateral (
-      select array_agg(t.id) filter (where not t.is_spared) as kept, array_agg(t.id) filter (where t.is_spared) as spared
-      from (select t.id, t.id in (select rdq._yet_to_send(unknown)) as is_spared from unnest(b.task_ids) t (id) offset 0) t
+      select
+        array_agg(t.id) filter (where not t.is_spared) as kept, array_agg(t.id) filter (where t.is_spared) as spared
+      from (
+        select t.id, t.id in (select rdq._yet_to_send(unknown)) as is_spared from unnest(b.task_ids) t (id) offset 0
+      ) t
     ) s
     where b.run_id = run.run_id and b.fate is null and s.spared is not null
   loop

@@ -101,7 +101,7 @@ declare
 begin
   if checked - counted <> '{}' then
     raise sqlstate 'RD002' using
-      message = format('deaths are not counted by %s', (select min(k.key) from jsonb_object_keys(checked - counted) k (key))),
+      message = 'deaths are not counted by ' || (select min(k.key) from jsonb_object_keys(checked - counted) k (key)),
       hint = 'Leave it out, or call rdq.dlq_timeline, which counts the letters that are still dead.';
   end if;
   return rdq._redrivable(checked);
