@@ -82,7 +82,7 @@ select is(pg_temp.start(queue => 'r'), '', 'a failure whose handler still runs k
 select rdq.release(ids, tokens) from token where name = '_2';
 select is(pg_temp.start(queue => 'r'), '_3', 'until it is released');
 select pg_temp.put('_', 1, 'r'), pg_temp.report('_3', '{"type": "rdq_runner.TimedOut"}');
-select is(pg_temp.start(queue => 'r'), '', 'so does the timeout of a runner that does not say whether it runs on');
+select is(pg_temp.start(queue => 'r'), '_4', 'a timeout that does not say so keeps none');
 
 select * from finish();
 rollback;

@@ -17,7 +17,7 @@ select is(s.demand::integer, 1, 'it keeps a runner from being scaled away') from
 select is(t.purged, 4::bigint, 'a tick deletes a limited batch') from rdq.tick(4) t;
 
 select run_id from rdq.start_run('redrive', '{"queue": "q"}', '{"per_second": 0.001, "slow_start": false}') \gset
-select alike(p.warnings[1], '10 also belong to redrive %', 'the dry run of a purge warns of a redrive')
+select alike(p.warnings[1], '10 more are left out, because an unfinished redrive %', 'the dry run of a purge warns of a redrive')
 from rdq.preview_run('purge', '{"queue": "q"}') p;
 select rdq.cancel_run(:'run_id');
 select rdq.start_run('cancel', '{"queue": "q"}');

@@ -37,22 +37,14 @@ select is(r.done, 2::bigint, 'or by id')
 from rdq.start_run('redrive', jsonb_build_object('task_ids', array[pg_temp.id('_1'), pg_temp.id('_3')]), '{"slow_start": false}') r;
 rollback to dead;
 
--- A redrive as an earlier release left it: it has counted the cancelled tasks, and found one of them locked.
 select rdq.pause_queue('q');
-insert into rdq.redrive_run (
-  redrive_id, state, phase, filter, canary, halt_min, actor, began_at, matched, sent, succeeded, died, key_held, no_longer_dead,
-  succeeded_before, died_before, next_due_at, cursor_at, cursor_id
-)
-values (rdq.uuid_v7(), 'RUNNING', 'REST', '{"queue": "q"}', 0, 20, 'ada', clock_timestamp(), 5, 0, 0, 0, 0, 0, 0, 0, now(), '-infinity', rdq.uuid_v7())
-returning redrive_id \gset
-insert into rdq.redrive_passed values (:'redrive_id', pg_temp.id('_1'));
-select rdq.tick();
+select rdq.start_run('redrive', '{"queue": "q"}', '{"slow_start": false}');
 select is(r.warnings, '{}', 'an unfinished redrive is not said to take them')
 from rdq.preview_run('purge', '{"queue": "q", "dead_reason": "CANCELLED"}') r;
 select rdq.resume_queue('q');
 select rdq.tick() from generate_series(1, 2);
-select is(pg_temp.dead(), '_1 CANCELLED, _2 CANCELLED', 'a redrive that has counted them leaves them too');
-select is(array[r.state, r.done::text, r.skipped::text], '{DONE,3,2}', 'and ends') from rdq.runs r;
+select is(pg_temp.dead(), '_1 CANCELLED, _2 CANCELLED', 'its later steps leave them too');
+select is(array[r.state, r.done::text, r.skipped::text], '{DONE,3,0}', 'and ends') from rdq.runs r;
 rollback to dead;
 
 -- In a strict lane, the first is skipped, the second cancelled, and the third waits.

@@ -41,6 +41,7 @@ from rdq.run_status(:'id') p;
 
 select is(rdq.cause_name('{"fingerprint": "cafecafecafecafe", "message": "other"}'), 'KeyError in charge',
   'a message that the filter does not select is not shown');
+select rdq.cancel_run(:'id');
 select rdq.start_run('purge', '{"queue": "q"}');
 select is(p.cause, 'KeyError in charge', 'the cause has a name when its dead letters are gone') from rdq.run_status(:'id') p;
 select is(rdq.cause_name(f.filter), null, 'no name for ' || coalesce(f.filter::text, 'null'))

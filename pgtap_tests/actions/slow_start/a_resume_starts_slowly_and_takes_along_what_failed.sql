@@ -17,7 +17,7 @@ select alike(pg_temp.ticked(:'id'), 'HALTED: 10 of 10 %', 'and halts again');
 
 select rdq.resume_run(:'id');
 select pg_temp.ticked(:'id');
-select is(pg_temp.work(100, null), 10::bigint, 'after the fix, a new canary succeeds');
+select is(pg_temp.work(100, null), 10::bigint, 'after the fix, ten others succeed');
 select pg_temp.ticked(:'id');
 select is(pg_temp.work(100, null), 20::bigint, 'the rest follows, so hopeless tasks cannot hold it back');
 select pg_temp.ticked(:'id');
