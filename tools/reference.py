@@ -59,13 +59,6 @@ as `:'task_id'` are variables of psql: a query that ends with `\\gset` stores it
 <!-- `make reference` writes this page, from the comments in sql/ and from examples.sql. -->
 """
 
-SUPERSEDED = "Superseded by "
-OLDER = """\
-## Older functions
-
-These functions and views keep working, and need the same capabilities as their successors.
-"""
-
 SECTIONS = {
     "producer": "Producers",
     "worker": "Workers",
@@ -111,7 +104,7 @@ def reference(dsn: str) -> str:
     """
     examples = run_examples(dsn)
     shown: set[str] = set()
-    parts, older = [HEAD], [OLDER]
+    parts = [HEAD]
     with psycopg.connect(dsn) as connection:
         capabilities = connection.execute("select capability, names from rdq._capabilities()")
         names: dict[str, list[str]] = dict(capabilities.fetchall()) | {"owner": OF_THE_OWNER}
@@ -120,17 +113,14 @@ def reference(dsn: str) -> str:
             shown.update(new)
             parts.append(f"## {title}\n")
             for name, comment, columns in connection.execute(VIEWS, [new]):
-                section = older if SUPERSEDED in comment else parts
-                section.append(f"### view `rdq.{name}`\n\n{comment}\n")
-                section.append(f"Columns: `{', '.join(columns)}`\n")
-                section.append(f"Example:\n\n{examples.pop(f'view rdq.{name}')}")
+                parts.append(f"### view `rdq.{name}`\n\n{comment}\n")
+                parts.append(f"Columns: `{', '.join(columns)}`\n")
+                parts.append(f"Example:\n\n{examples.pop(f'view rdq.{name}')}")
             for name, overloads in groupby(connection.execute(FUNCTIONS, [new]), itemgetter(0)):
-                described = list(_described(name, list(overloads)))
-                section = older if SUPERSEDED in described[0] else parts
-                section += [f"### `rdq.{name}`\n", *described]
-                section.append(f"Example:\n\n{examples.pop(f'rdq.{name}')}")
+                parts += [f"### `rdq.{name}`\n", *_described(name, list(overloads))]
+                parts.append(f"Example:\n\n{examples.pop(f'rdq.{name}')}")
     assert not examples, f"there is nothing of this name: {', '.join(examples)}"
-    return "\n".join(parts + older)
+    return "\n".join(parts)
 
 
 def _described(name: str, overloads: list[tuple[Any, ...]]) -> Iterator[str]:

@@ -260,14 +260,6 @@ select c.* from rdq.dead_letters d, rdq.find_cause(d.queue, d.fingerprint) c;
 -- view rdq.dead_letters
 select task_id, dead_reason, error_type, message, attempts from rdq.dead_letters;
 
--- rdq.dead_letters
-select dead_at, handler, message
-from rdq.dead_letters('payments', error_type => 'Card*', since => now() - interval '1 day');
-
--- rdq.dead_letter_groups
-select fingerprint, handler, error_type, count, sample_message, growing
-from rdq.dead_letter_groups('payments');
-
 -- rdq.dlq_list
 select handler, dead_reason, message from rdq.dlq_list('{"queue": "payments", "message": "expired"}');
 
@@ -275,7 +267,7 @@ select handler, dead_reason, message from rdq.dlq_list('{"queue": "payments", "m
 select count, sampled, messages, lanes from rdq.dlq_groups('{"queue": "payments"}', max_rows => 1);
 
 -- rdq.dlq_recent
-select sampled, cut, messages from rdq.dlq_recent(array(select name from rdq.dead_letter_trends('payments', max_rows => 1)));
+select sampled, cut, messages from rdq.dlq_recent(array(select name from rdq.dead_letter_trends('{"queue": "payments"}', max_rows => 1)));
 
 -- rdq.dlq_totals
 select name, count, causes from rdq.dlq_totals('{"queue": "payments"}', 'error_type');
@@ -283,13 +275,9 @@ select name, count, causes from rdq.dlq_totals('{"queue": "payments"}', 'error_t
 -- rdq.dlq_timeline
 select handler, error_type, count from rdq.dlq_timeline('{"message": "4711"}', bucket => '1 day');
 
--- rdq.dead_letter_totals
-select name, count, causes, handlers, code_versions
-from rdq.dead_letter_totals('error_type', 'payments');
-
 -- rdq.dead_letter_trends
 select name, count, growing, cardinality(counts) as buckets
-from rdq.dead_letter_trends('payments', group_by => 'code_version');
+from rdq.dead_letter_trends('{"queue": "payments"}', group_by => 'code_version');
 
 -- rdq.code_versions
 select code_version, attempts, successes, at_least from rdq.code_versions('payments', 'charge');
@@ -317,10 +305,6 @@ select rdq.fingerprint('charge', 'CardExpired', 'card 4711 has expired');
 -- not shown
 begin;
 update rdq.dead set dead_at = '2026-01-31 17:32:10Z';
-
--- rdq.dead_letter_timeline
-select bucket_at, handler, error_type, code_version, count
-from rdq.dead_letter_timeline('payments', since => '2026-01-31', bucket => '10 minutes');
 
 -- not shown
 rollback;
@@ -409,9 +393,6 @@ select error_type, rdq.cause_kind(task_id) from rdq.failures limit 1;
 select s.lane, s.standing, s.summary
 from rdq.causes c, rdq.cause_standing(jsonb_build_object('queue', c.queue, 'cause', c.cause)) s;
 
--- rdq.fix_evidence
-select lane, dead_letters, succeeded_at is not null as has_succeeded from rdq.fix_evidence('{"queue": "payments"}', 'v42');
-
 -- rdq.alter_run
 select rdq.alter_run(:'run_id', per_second => 50, reason => 'the bank asks for less');
 
@@ -491,22 +472,7 @@ select state, done from rdq.start_run('purge', '{"queue": "payments", "states": 
 select rdq.pause_queue('payments', 'the bank is down');
 
 -- rdq.resume_queue
-select rdq.resume_queue('payments');
-
--- not shown
-begin;
-
--- rdq.resume_queue_as_seen
-select rdq.resume_queue_as_seen('payments', 'the bank is back', seen_at => now());
-
--- rdq.pause_lane_as_seen
-select rdq.pause_lane_as_seen('payments', 'acme', 'maintenance', until => null, seen_at => now());
-
--- rdq.resume_lane_as_seen
-select rdq.resume_lane_as_seen('payments', 'acme', 'it is over', seen_at => clock_timestamp());
-
--- not shown
-rollback;
+select rdq.resume_queue('payments', 'the bank is back', seen_at => now());
 
 -- not shown
 select rdq.create_queue('invoices');
@@ -560,9 +526,6 @@ select rdq.set_endpoint('payments', 'receipt', 'https://shop.example/receipts',
 -- view rdq.endpoints
 select queue, handler, url, timeout, secret from rdq.endpoints;
 
--- rdq.callbacks
-select handler, url, timeout from rdq.callbacks('{payments}');
-
 -- rdq.callbacks_by_protocol
 select handler, url from rdq.callbacks_by_protocol('{payments}', '{http,grpc}');
 
@@ -614,9 +577,6 @@ select rdq.session_has_ended(sha256('a session'), '2100-01-01 00:00+00');
 
 -- rdq.known_tasks
 select * from rdq.known_tasks(array['00000000-0000-0000-0000-000000000000']::uuid[]);
-
--- rdq.known_redrive
-select rdq.known_redrive('night_shift', 'incident-17');
 
 -- rdq.revoke_token
 select rdq.revoke_token(id) from rdq.tokens where role = 'shop';
@@ -801,109 +761,6 @@ select * from rdq.in_common(:'ids');
 
 -- rdq.dlq_in_common
 select * from rdq.dlq_in_common('{"queue": "refunds"}');
-
--- not shown
-begin;
-
--- rdq.redrive_where
-select matched, sent from rdq.redrive_where('refunds', error_type => 'Refused', dry_run => true);
-
--- rdq.dlq_redrive
-select state, matched, sent from rdq.dlq_redrive('{"queue": "refunds"}', '{"canary": 5, "fail_fast": true}');
-
--- not shown
-select redrive_id from rdq.redrives limit 1 \gset
-
--- rdq.redrive_status
-select state, sent, undecided, canary_out from rdq.redrive_status(:'redrive_id');
-
--- rdq.redrive_progress
-select fail_fast, retrying from rdq.redrive_progress(:'redrive_id');
-
--- rdq.redrive_slow_start
-select * from rdq.redrive_slow_start(:'redrive_id');
-
--- rdq.redrive_outlook
-select still_dead, presumed from rdq.redrive_outlook(:'redrive_id');
-
--- rdq.alter_redrive
-select rdq.alter_redrive(:'redrive_id', per_second => 50);
-
--- rdq.pause_redrive
-select rdq.pause_redrive(:'redrive_id');
-
--- rdq.resume_redrive
-select rdq.resume_redrive(:'redrive_id');
-
--- not shown
-select rdq.pause_redrive(:'redrive_id');
-
--- rdq.resume_redrive_as_seen
-select rdq.resume_redrive_as_seen(:'redrive_id', 'the bank is back', seen_at => clock_timestamp());
-
--- rdq.cancel_redrive
-select rdq.cancel_redrive(:'redrive_id');
-
--- view rdq.redrives
-select state, matched, sent from rdq.redrives limit 1;
-
--- rdq.redrive_lane
-select rdq.redrive_lane('refunds', 'oslo');
-
--- rdq.retry_now_batch
-select retried from rdq.retry_now_batch('{"queue": "refunds"}');
-
--- rdq.cancel_many
-select * from rdq.cancel_many(:'ids', dry_run => true);
-
--- rdq.cancel_where
-select * from rdq.cancel_where('refunds');
-
--- not shown
-rollback;
-
--- rdq.dlq_archive
-select archived, remaining from rdq.dlq_archive('{"queue": "refunds"}');
-
--- rdq.dlq_restore
-select restored, remaining from rdq.dlq_restore('{"queue": "refunds"}');
-
--- rdq.archive_many
-select * from rdq.archive_many(:'ids');
-
--- rdq.restore_many
-select * from rdq.restore_many(:'ids');
-
--- rdq.redrive_many
-select redriving from rdq.redrive_many(:'ids', patch => '{"currency": "NKR"}');
-
--- rdq.revert_redrive
-select * from rdq.revert_redrive((select redrive_id from rdq.redrives limit 1));
-
--- rdq.purge_where
-select * from rdq.purge_where('refunds', dry_run => true);
-
--- rdq.dlq_purge
-select state, matched from rdq.dlq_purge('{"queue": "refunds"}', '{"dry_run": true}');
-
--- rdq.dlq_purge_batch
-select * from rdq.dlq_purge_batch('{"queue": "refunds"}', '{"dry_run": true}');
-
--- rdq.purge_many
-select * from rdq.purge_many(:'ids');
-
--- not shown
-select count(rdq.submit('refunds', 'ping', '{}'::json, error => '{"class": "PERMANENT"}'))
-from generate_series(1, 1200);
-
--- rdq.start_purge
-select state, matched, purged from rdq.start_purge('refunds', expected => 1200);
-
--- rdq.cancel_purge
-select rdq.cancel_purge(purge_id) from rdq.purges where state = 'RUNNING';
-
--- view rdq.purges
-select state, matched, purged from rdq.purges limit 1;
 
 -- not shown
 select current_database() as test_database \gset
