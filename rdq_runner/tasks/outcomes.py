@@ -274,8 +274,7 @@ class Failure:
             "retry_after": self.retry_after,
             "hold_lane": self.hold_lane or None,
             "cause": self.cause,
-            # Without the key, the database takes this type for a handler that runs on.
-            "still_running": self.still_running or (False if self.type == TIMED_OUT else None),
+            "still_running": self.still_running or None,
         }
         return {name: value for name, value in fields.items() if value is not None}
 
