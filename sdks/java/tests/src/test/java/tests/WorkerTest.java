@@ -261,7 +261,7 @@ class WorkerTest extends DatabaseTest {
   void aWorkerIsNotIdleWhileARedriveHasTasksToSend() throws InterruptedException {
     rdq.submitAll(Collections.nCopies(60, charge.with(new Charge(1))));
     db.queryForList("select rdq.cancel(task_id) from rdq.tasks where queue = ?", queue);
-    db.queryForList("select rdq.start_run('redrive', jsonb_build_object('queue', ?::text))", queue);
+    db.queryForList("select rdq.start_run('redrive', task_ids => array(select task_id from rdq.tasks where queue = ?))", queue);
     worker().pollInterval(Duration.ofHours(1)).handle(charge, (task, context) -> {}).build().runUntilIdle();
     assertEquals(List.of(), db.queryForList("select status from rdq.tasks where queue = ? and status <> 'SUCCEEDED'", queue));
   }
