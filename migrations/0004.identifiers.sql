@@ -9,10 +9,12 @@
 -- Corrects ec963b8cb025511603557db61661068e854a67fdbbf43a63f53cfb1b15d5bee1, which needs no repair where it was applied.
 -- Corrects 6e7fdcdfd31ca32401f5f11b490997b5f4635d3666eef2488cbf178429e9abbe too, which PostgreSQL 15.20 refuses over 0.1.0.
 -- Corrects 51832667dc2df94b96cae4b1cc1f077fdb252078534bd52a1c3084bbb4ad2755 too, which took a user's view for rdq's.
+-- Corrects 4181210b277ae9669e8abee3995fa6487e57f4836e400b12246387bec2c6fbc2 too, which fails if repeated on revision 41.
 
 do $$
 declare
-  is_upgrade constant boolean := to_regprocedure('rdq.version()') is not null;
+  -- A schema with a revision has had this step. If yoyo repeats it there, only the new rdq.redrive_run is altered.
+  is_upgrade constant boolean := to_regprocedure('rdq.version()') is not null and to_regprocedure('rdq.revision()') is null;
   change record;
 begin
   for change in

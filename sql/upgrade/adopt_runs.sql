@@ -39,10 +39,6 @@ begin
     -- 1. Build the run.
     run := jsonb_populate_record(rdq._new_run(null, null), old.fields);
     run.states := '{dead}';
-    run.round_first := case
-      when run.window_name = 'canary' and not run.is_open and run.round_sent > 0 then run.round_sent
-      else run.window_first
-    end;
     run.is_listed := run.filter ? 'selection' and run.filter - '{selection,edit,queue}'::text[] = '{}';
     run.patch := (select s.patch from rdq.selection s where s.selection_id = run.run_id);
     unhandled := run.matched - run.done - rdq._sum(run.skipped_why);

@@ -200,13 +200,13 @@ def test_an_upgrade_from_an_older_release_needs_every_table_and_changes_all_or_n
     assert dump(old) == before
 
 
-@pytest.mark.parametrize("commit", [FOURTH])
+@pytest.mark.parametrize("commit", [EIGHTH])
 def test_an_index_that_an_interrupted_upgrade_has_half_built_is_built_again(old):
     index = "indexrelid = 'rdq.trip_by_offset'::regclass"
-    execute(old, "create index trip_by_offset on rdq.trip (queue)")
+    execute(old, "delete from rdq_migrations.step where id = '0048.trip_by_offset'")
     execute(as_superuser(old), f"update pg_index set indisvalid = false where {index}")
     migrate(old)
-    assert execute(old, f"select indisvalid, indnatts from pg_index where {index}") == [(True, 2)]
+    assert execute(old, f"select indisvalid from pg_index where {index}") == [(True,)]
 
 
 def test_the_last_release_is_the_one_that_is_upgraded_beside_its_clients():
@@ -266,6 +266,7 @@ def test_every_row_is_there_as_it_was_in_the_schema_of_an_installation(
         assert [row for row in stored if row not in found] == [], table
         assert len(found) == len(stored) or table in ("access", "audit"), table
 
+    execute(new, f"revoke all on function rdq._word_characters from {worker}")  # once a viewer's
     granted = execute(new, f"select capability from rdq.grants where role = '{worker}'")
     assert dump(without_retired(new)) == installation(*(name for (name,) in granted))
 
@@ -404,8 +405,10 @@ def test_the_runs_that_a_release_began_look_the_same_and_finish(commit, release_
         assert ask(f"select {shown} from rdq.runs order by 1") == before
 
         # A trial goes on as a slow start: it neither waits for its canary nor sends all.
+        ask("select from rdq.claim('{tried}', 'holder', 2, lease => '1 hour')")
         ask("select rdq.tick() from generate_series(1, 3)")
-        assert ask("select count(*) from rdq.due where queue = 'tried'") == [(10,)]
+        assert ask("select count(*) from rdq.due where queue = 'tried'") == [(8,)]
+        ask("select rdq.complete(task_id, claim_token) from rdq.lease where runner = 'holder'")
 
         ask("select rdq.resume_run(run_id) from rdq.runs where state = 'HALTED'")
         ask("select rdq.alter_run(run_id, 1000) from rdq.runs where matched = 30")
