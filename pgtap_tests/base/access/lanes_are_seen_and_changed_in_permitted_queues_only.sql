@@ -23,7 +23,7 @@ from (
     ($$lane_status('r', 'b')$$, '{42501,RD007,RD007,RD007}'),
     (format('why_waiting(%L)', pg_temp.id('a2')), '{42501,1,1,1}'),
     (format('why_waiting(%L)', pg_temp.id('b2')), '{42501,RD003,RD003,RD003}'),
-    (format('_held_up_by(%L)', :'run_id'), '{42501,RD003,RD003,RD003}'),
+    (format('run_status(%L)', :'run_id'), '{42501,RD003,RD003,RD003}'),
     (format('skip(%L)', pg_temp.id('b1')), '{42501,42501,RD003,RD003}'),
     ($$pause_lane('r', 'b')$$, '{42501,42501,RD007,RD007}'),
     ($$resume_lane('r', 'b')$$, '{42501,42501,RD007,RD007}'),

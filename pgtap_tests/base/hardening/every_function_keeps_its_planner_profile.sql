@@ -15,21 +15,21 @@ from (
       wake_workers _advanced_at _asked_until _budget _chosen_queues _dedupes_waiting _document _documents _duplicates
       _end_keys _forget_slots _forgiven _frames_by_key _free_keys _give_keys _handler_policy _has_checkpoint
       _has_doubted_checkpoint _has_pending _has_policies _insert_new _is_left_to_holder _is_out_of_order _join
-      _move_to_front _progress_mark _replace_cancelled_calls _retry_fingerprint _schedule _stack _status_for_worker
-      _store_stack _task_policy _withdrawn_at _written_in_future
+      _move_to_front _progress_mark _replace_cancelled_calls _retry_fingerprint _schedule _spared_redrives _stack
+      _status_for_worker _store_stack _task_policy _withdrawn_at _written_in_future
     '),
     ('probe', '
       cause_advice cause_notes cause_standing code_versions correct_times envelope group_warnings
       hold_back import_tasks left_out origins recoveries revert_run review_letters run_status run_tasks search sent
-      sent_to sighted take_in tasks withdraw withhold _act _activity _adopt_incidents _bring_forward _bury
+      sent_to sighted take_in tasks withdraw withhold _act _activity _bring_forward _bury
       _bury_waiting _busy_runners _cancel_withdrawn_letters _causes_of _closed _conclude _correct_due_times
       _count_outcomes _count_retractions _doctor_schedules _doctor_stopping _eligibility _erase_entries
       _failing_runners _failures_again _first_tasks _fold _go_on_without _held_slots _incident_is_paused
       _left_out_in_words _lock_tasks _long_attempts _may_have_input_literal _move_death_counts _next_round _note_late
       _note_retraction _observations _places_of_snoozes _pressure _put_off _recall _recall_sent _recall_stopped
       _receive _record_successes _recover_until _redriven_since _regroup_page _remove_tasks _retrying
-      _return_to_places _send_again _send_outbox _sent_before _sort_out _suspicions _take_out _take_sent _tell_halt
-      _type_uses _warn_of_missing_lanes _warn_of_unknown_handlers _with_parked _within_bytes _workers_of
+      _return_to_places _send_again _send_outbox _sent_before _sort_out _spare _suspicions _take_out _take_sent _tell_halt
+      _type_uses _warn_of_missing_lanes _warn_of_unknown_handlers _with_parked _within_bytes _workers_of _yet_to_send
     '),
     ('seek', '
       letters_to_review _blames_credentials _doctor_recoveries _evidence_by_lane _is_probably_over _judge_doubtful
@@ -45,7 +45,7 @@ from (
       _doctor_lost_queues _doctor_retrying _doctor_snoozes _doctor_sources _doctor_unroutable _doctor_upkeep
       _doctor_waiting _doubt_of _end_place _failing_again _failing_in_round _failing_since _failure_pattern
       _finish_withdrawals _floor _fold_deaths _forget_claims _forget_runs _forget_spared _free_slots _future_times
-      _give_turns _give_up _group_ends _hold_lanes _ids_ending _is_behind _is_behind_locked _is_next _is_silent
+      _give_turns _give_up _group_ends _hold_lanes _ids_ending _is_behind_locked _is_next _is_silent
       _is_stalled_by_snoozes _lane_block _lane_name _lane_names _last_seq _last_still_dead _last_success
       _latest_code_version _latest_failure _latest_failures _latest_tasks _letters_among _letters_left_dead
       _letters_of_key _letters_out _match_doubts _match_trips _may_loop _members _missing_worker _next_in_turn
@@ -60,7 +60,7 @@ from (
       _oldest_and_newest _oldest_dead _walk_back
     '),
     ('scan', '
-      archived_groups archived_letters dead_letter_trends dlq_export dlq_groups dlq_list dlq_totals _adopt_tasks
+      archived_groups archived_letters dead_letter_trends dlq_export dlq_groups dlq_list dlq_totals
       _broker_warnings _cause_members _cause_names _causes _check_editable _check_fit _check_in_order _choose
       _count_groups _dead_letter_groups _doctor_attempts _doctor_tickets _edit_warnings _erase _letters_to_cancel
       _live _newest_dead _preview _preview_run _rivals _rows_written _sampled_groups _setting_names _task_warnings

@@ -194,7 +194,6 @@ ACTS: Mapping[str, tuple[tuple[str, str], ...]] = {
     "find_cause": (("RD007", "select rdq.find_cause(%(queue)s, '0123456789abcdef')"),),
     "why": (("RD003", "select rdq.why(%(waiting)s)"),),
     "why_waiting": (("RD003", "select rdq.why_waiting(%(waiting)s)"),),
-    "_held_up_by": (("RD003", "select rdq._held_up_by(%(running)s)"),),
     "reclaim": (("RD007", "select rdq.reclaim(10, array[%(queue)s])"),),
     "tick": (("RD007", "select rdq.tick(10, array[%(queue)s])"),),
     "upkeep": (("RD007", "select rdq.upkeep(array[%(queue)s])"),),
