@@ -59,10 +59,10 @@ def test_a_refused_value_is_not_quoted_and_the_last_one_stays(site: Site, api: A
     assert send(worker, task, "load-checkpoint").json() == {"checkpoint": largest}
 
 
-def test_a_worker_without_the_grant_is_told_to_fail_the_attempt(site: Site, api: Api) -> None:
+def test_a_role_that_is_no_worker_cannot_load_a_checkpoint(site: Site, api: Api) -> None:
     task = held(site, api.client("worker"), site.queue())
     refusal = problem(send(api.client("producer"), task, "load-checkpoint"), 403)
-    assert "rdq.load_checkpoint" in refusal["detail"]
+    assert refusal["code"] == "42501"
 
 
 def test_a_person_reads_replaces_and_clears_a_checkpoint(site: Site, api: Api) -> None:

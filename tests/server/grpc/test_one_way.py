@@ -90,9 +90,11 @@ def test_no_way_takes_what_a_redrive_has_yet_to_send(api, stub, verb):
     assert "Somebody else may have acted" not in words(preview)
     assert str(redrive) in ada.get(link(preview, "See the unfinished redrives")).text
     run = client.post("/v1/runs", json=which | {"verb": verb}).json()
-    assert run["skipped_why"] == left_out
-    assert dict(call("StartRun", verb=verb, filter=which).skipped_why) == left_out
-    assert "Skipped 20 that a redrive has yet to send" in words(ada.get(f"/runs/{run['run_id']}"))
+    assert run["left_out"] == left_out
+    assert dict(call("StartRun", verb=verb, filter=which).left_out) == left_out
+    page = words(ada.get(f"/runs/{run['run_id']}"))
+    assert "It is done, but it has left out 20 dead letters." in page
+    assert "Left out 20 that a redrive has yet to send" in page
     assert incident.dead() == LETTERS - FIRST
 
 

@@ -96,11 +96,11 @@ def test_nobody_can_take_the_id_of_anothers_idempotency_key(site: Site, api: Api
 
 def test_a_bulk_action_has_more_time_than_other_statements(site: Site) -> None:
     token = site.token(site.role("operator"))
-    chosen = {"queue": site.queue(), "until": "2100-01-01T00:00:00Z"}
+    verbs, queue = ("redrive", "purge"), site.queue()
     site.db.execute(PATIENT_FUNCTIONS)
     with site.serve("--statement-timeout", "3") as api, psycopg.connect(site.dsn) as blocker:
         blocker.execute("lock rdq.dead")
-        bulk = [ask(api, token, f"POST /v1/{kind}", **chosen) for kind in ("redrives", "purges")]
+        bulk = [ask(api, token, "POST /v1/runs", verb=verb, queue=queue) for verb in verbs]
         wait_until(lambda: site.value(BLOCKED, site.login) == 2)
         assert ask(api, token, "GET /v1/dead-letters").recv(12) == b"HTTP/1.1 503"
         blocker.rollback()
