@@ -25,7 +25,7 @@ return array(select v.verb from rdq._verbs() v);
 -- Applies the verb of a run to tasks that were selected in this state. Returns their ids grouped by fate: 'done',
 -- 'locked' by another transaction, 'changed' since they were selected, or the verb's reason to refuse, such as
 -- 'key_held'. entry describes the row to write into the audit for each queue; null writes none.
-create or replace function rdq._act(run rdq.run, state text, task_ids uuid[], entry jsonb)
+create or replace function rdq._act(run rdq.run, state text, task_ids uuid[], entry jsonb default null)
 returns table (fate text, ids uuid[])
 language plpgsql
 set enable_seqscan = off
