@@ -72,6 +72,12 @@ WINDOW_COLUMNS = (
 )
 LAST_WITH_PRIVATE_COMMENTS = SIXTH
 
+NEEDLESS_GRANTS = """
+select oid::regprocedure from pg_proc
+where pronamespace = 'rdq'::regnamespace and proname ~ '^_'
+  and has_function_privilege('{}', oid, 'execute')
+  and proname <> all (array(select unnest(names) from rdq._capabilities()))"""
+
 each_release = pytest.mark.parametrize("commit", VERSIONS)
 
 
@@ -266,7 +272,9 @@ def test_every_row_is_there_as_it_was_in_the_schema_of_an_installation(
         assert [row for row in stored if row not in found] == [], table
         assert len(found) == len(stored) or table in ("access", "audit"), table
 
-    execute(new, f"revoke all on function rdq._word_characters from {worker}")  # once a viewer's
+    # An upgrade takes no privilege away, not even of a helper that the role needs no more.
+    for (helper,) in execute(new, NEEDLESS_GRANTS.format(worker)):
+        execute(new, f"revoke all on routine {helper} from {worker}")
     granted = execute(new, f"select capability from rdq.grants where role = '{worker}'")
     assert dump(without_retired(new)) == installation(*(name for (name,) in granted))
 
