@@ -36,7 +36,7 @@ from (
       '1 day' $$, '{3}'),
     ($$ '{"handler": "other"}' $$, ''),
     ($$ '{"dead_reason": "VANISHED"}' $$, ''),
-    ($$ '{"fingerprints": []}' $$, ''),
+    ($$ '{"fingerprints": []}' $$, 'RD002'),
     ($$ '{"since": "infinity"}' $$, ''),
     ($$ '{"until": "-infinity"}' $$, ''),
     ($$ '{"since": "-infinity"}' $$, 'RD002'),

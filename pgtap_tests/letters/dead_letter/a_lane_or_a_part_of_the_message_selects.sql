@@ -23,7 +23,7 @@ insert into sample values
   ('{"queue": "hooks", "lane": null}', 129, 'a null is no condition');
 insert into sample select jsonb_build_object('task_ids', (array_agg(d.task_id))[1:3]), 3, 'ids' from rdq.dead d;
 
-select plan(count(*)::integer + 17) from sample;
+select plan(count(*)::integer + 18) from sample;
 
 select is(
   array[
@@ -74,6 +74,8 @@ select is(pg_temp.as_role('rdq_test_mailer', $$ select (count, lanes) from rdq.d
 
 select * from rdq.start_run('redrive', '{"message": "Unprocessable"}', '{"per_second": 0.001, "slow_start": false}') \gset
 select alike(p.warnings[1], '6 also belong to redrive%', 'an overlap is found by both')
+from rdq.preview_run('redrive', '{"lane": "hooli"}') p;
+select is(p.left_out, '{"redriving": 6}', 'and a purge leaves it out')
 from rdq.preview_run('purge', '{"lane": "hooli"}') p;
 select rdq.alter_run(:'run_id', null);
 select rdq.tick();

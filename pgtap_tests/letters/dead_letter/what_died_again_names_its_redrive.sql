@@ -19,11 +19,12 @@ select is(d.redrive_id, null, 'one that was redriven by itself has none') from r
 select is(
   array_agg(a.attname::text order by a.attnum),
   (
-    select (array_agg(c.name order by c.place))[12:] from pg_proc p
+    select (array_agg(c.name order by c.place))[p.pronargs + 1:] from pg_proc p
     cross join unnest(p.proargnames) with ordinality c (name, place)
-    where p.oid = 'rdq.dead_letters'::regproc
+    where p.oid = 'rdq.dlq_list'::regproc
+    group by p.pronargs
   ),
-  'the view and the function have the same columns'
+  'the view and rdq.dlq_list have the same columns'
 )
 from pg_attribute a where a.attrelid = 'rdq.dead_letters'::regclass and a.attnum > 0;
 
