@@ -17,6 +17,7 @@ import psycopg
 from psycopg import errors, sql
 
 from rdq_runner.database import conninfo
+from rdq_runner.database.recorded_names import RecordedName
 from rdq_runner.database.version import REVISION
 from rdq_runner.schema import locks, schema_files, timeouts
 from rdq_runner.schema.bookkeeping import BOOKKEEPING, Bookkeeping, sha256
@@ -52,11 +53,12 @@ where relnamespace = to_regnamespace('rdq') and relkind in ('r', 'p')"""
 Report = Callable[[str], None]
 
 
-class MigrationError(Exception):
+class MigrationError(Exception, metaclass=RecordedName):
     """The schema works as it did before. The message says why, and what to do."""
 
-    # Histories and error rules know an exception by its module, so it keeps the released one.
+    # Histories and error rules know an exception by its module, so it keeps the recorded one.
     __module__ = "rdq_runner.database.migrate"
+    _defined_in = __name__
 
 
 @dataclass(frozen=True)

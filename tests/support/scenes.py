@@ -48,7 +48,6 @@ EXAMPLES = {
     "get_history": Example("viewer", "dead"),
     "get_payload": Example("inspector", "dead"),
     "why": Example("viewer", "dead"),
-    "why_waiting": Example("viewer", "waiting"),
     "redrive_task": Example("operator", "dead"),
     "cancel_task": Example("operator", "waiting"),
     "purge_task": Example("operator", "dead"),

@@ -14,12 +14,14 @@ from rdq_runner.database.configuration_errors import (
     NoAccess,
 )
 from rdq_runner.database.watchdog import NoAnswer
+from rdq_runner.schema.migrate import MigrationError
 from rdq_runner.tasks.outcomes import type_name
 
 NAMES = {
     Misconfigured: "rdq_runner.database.mistakes.Misconfigured",
     CannotConnect: "rdq_runner.database.mistakes.CannotConnect",
     NoAccess: "rdq_runner.database.mistakes.NoAccess",
+    MigrationError: "rdq_runner.database.migrate.MigrationError",
     NoAnswer: "rdq_runner.silence.NoAnswer",
 }
 
