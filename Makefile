@@ -105,7 +105,7 @@ lint-sql: .venv/contributing
 # With an empty cache, the compiler and the linters would spend much of their time on collecting garbage.
 lint-go: export GOGC := 400
 lint-go:
-	@unformatted=$$(gofmt -d proof sdks/go bench/contenders/go tests/sdks/go tests/calls/ways/programs examples/go); test -z "$$unformatted" || { echo "$$unformatted"; exit 1; }
+	@unformatted=$$(gofmt -d proof sdks/go bench/contenders/go tests/sdks/go tests/runner/schema/fleet tests/calls/ways/programs examples/go); test -z "$$unformatted" || { echo "$$unformatted"; exit 1; }
 	go -C sdks/go vet ./...
 	GOEXPERIMENT=nojsonv2 go -C sdks/go list -deps ./... >/dev/null
 	go -C sdks/go vet $(CURDIR)/tests/calls/ways/programs/checkout.go
@@ -121,7 +121,7 @@ lint-typescript:
 	npm ci --prefer-offline --no-audit --no-fund --loglevel=error --prefix sdks/typescript
 	npm ci --prefer-offline --no-audit --no-fund --loglevel=error --prefix sdks/typescript/lint
 	npm run --silent --prefix sdks/typescript lint
-	sdks/typescript/lint/node_modules/.bin/prettier --print-width 120 --check tests/calls/ways/programs/*.mjs
+	sdks/typescript/lint/node_modules/.bin/prettier --print-width 120 --check tests/calls/ways/programs/*.mjs tests/runner/schema/fleet/*.mjs
 
 lock: | $(BIN)/uv
 	$(UV) pip compile pyproject.toml --all-extras --universal --python-version $(firstword $(PYTHONS)) --no-annotate \
