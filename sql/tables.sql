@@ -741,18 +741,19 @@ create table rdq.run (
   per_second double precision,
   -- When the next task may be due, to keep to per_second.
   next_due_at timestamptz not null,
-  -- The window, which actions/window.sql explains. Sentences call it by its name.
+  -- window_name, halt_at, halts_early and round_first are unused. To drop a column would stop a logical subscriber.
   window_name text collate "C",
+  -- The window, which actions/window.sql explains.
   window_first integer,
   window_growth integer,
   is_open boolean not null,
   -- Whether its first tasks are the oldest, instead of a sample of all.
   in_order boolean not null,
-  -- It halts at this share of failures, once halt_min tasks were tried; with halts_early at the first failure of a trial.
   halt_at double precision,
+  -- Failures halt it only once so many tasks were tried.
   halt_min integer not null,
   halts_early boolean not null,
-  -- The part since its last resume, which alone is judged. round_first is how many go first in it.
+  -- The part since its last resume, which alone is judged.
   round_began_at timestamptz not null,
   round_first integer,
   round_sent bigint not null,

@@ -1,6 +1,6 @@
 -- The examples of the SQL reference. They are one story, which `make reference` runs from top to bottom in an empty
 -- database. The page shows each statement with its result, under the function or view that is named above it. What is
--- under "not shown" prepares the next example. The older functions come last, and then the reset.
+-- under "not shown" prepares the next example. The reset comes last.
 --
 -- \gset keeps the columns of a result in variables: :'task_id' is the id of a task.
 

@@ -1,5 +1,5 @@
 -- Installs or upgrades rdq, in one statement that any driver can run. It leaves a current or newer
--- schema alone. Generated from sql/ and migrations/ by "make release"; do not edit.
+-- schema alone. Generated from sql/ and migrations/ by "make reference"; do not edit.
 
 -- +goose Up
 -- +goose StatementBegin
@@ -13,7 +13,7 @@ declare
     then '{}' else '{"transaction_timeout": "0"}' end::jsonb;
   theirs constant jsonb :=
     (select jsonb_object_agg(name, current_setting(name)) from jsonb_object_keys(ours) name);
-  installed text := '0';
+  installed integer := 0;
   detail text;
   hint text;
 begin
@@ -23,38 +23,36 @@ begin
   -- A role that may not ask goes on to the first file, which names the owner.
   if exists (
     select from pg_proc p
-    where p.pronamespace = to_regnamespace('rdq') and p.proname = 'version' and p.pronargs = 0
+    where p.pronamespace = to_regnamespace('rdq') and p.proname = 'revision' and p.pronargs = 0
       and has_schema_privilege(p.pronamespace, 'usage') and has_function_privilege(p.oid, 'execute')
   ) then
-    installed := rdq.version();
+    installed := rdq.revision();
   end if;
-  -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
-  if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.41', 'dev', '-1.') || '.0', '.')::integer[]
-  then
+  if installed < 41 then
     set local rdq.upgrade_tables = '{}';
     set local rdq.upgrade_functions = on;
     execute $rdq_files$-- Begin: what every way of installing does first. It waits for other installations, and takes all locks.
 --
--- An upgrade runs beside workers and producers of older versions, and none of them may get an error. So:
+-- An upgrade from the last release runs beside its producers, workers and intakes, and none of them may get an error.
+-- From an older release it is one transaction, which locks all tables. The rules for the former:
 --
---   steps only add       A step is a file of migrations/. After 0015, it creates tables, or alters one table, or builds
---                        indexes. The functions of every release since 0.2.0 work on the result, so
---                        "rdq-runner migrate" commits each step by itself.
---   functions stay       A public function keeps its parameters and result, so it is replaced in place, with its
---                        grants, the views on it and the statements prepared for it. A view keeps its columns, and
---                        gains none: a prepared "select *" would fail.
+--   steps only add       A step is a file of migrations/. It creates tables, or alters one table, or builds indexes.
+--                        The functions of the last release work on the result, so "rdq-runner migrate" commits each
+--                        step by itself. No column is dropped, because that would stop a logical subscriber.
+--   the protocol stays   A function that these clients call keeps its parameters and result, and is replaced in place.
+--                        Any other may change or go: prune.sql drops its old form in the same transaction.
 --   old calls finish     A call that began before the commit may call new private functions after it. So a private
---                        function keeps its parameters, result and meaning too, or gets a new name; prune.sql keeps the
---                        old one for a while.
+--                        function that these clients reach keeps its parameters, result and meaning too, or gets a new
+--                        name; prune.sql keeps the old one for a while.
 --   languages stay       A statement looks up a function's language and "security definer" once, but may read its body
---                        later. So no function changes either under its name.
---   the upgrade yields   It takes all its locks before it changes anything, and never waits in a lock's queue while it
---                        holds a lock that blocks a call.
+--                        later. So such a function changes neither under its name.
+--   the upgrade yields   It takes its locks before it changes anything, and never waits for long in a lock's queue
+--                        while it holds a lock that blocks a call.
 --
 -- The caller says what it will change, in two settings: rdq.upgrade_tables lists the tables that its steps alter or
--- index, and rdq.upgrade_functions is on if it loads the functions. If that is on, this file adds the tables of the
--- missing steps of earlier releases by itself.
+-- index, and rdq.upgrade_functions is on if it loads the functions. Later files find the revision that the schema had
+-- in the setting rdq.revision_before, which is empty if rdq was not installed, and that of the last
+-- release in rdq.last_release.
 --
 -- Settings and locks end with the transaction, so all of this works behind a transaction pooler.
 
@@ -100,7 +98,7 @@ begin
   where current_setting('citus.version', true) is not null;
   perform set_config(s.name, 'off', true) from jsonb_object_keys(current_setting('rdq.citus_before')::jsonb) s (name);
 
-  perform set_config('rdq.version_before', '', true);
+  perform set_config('rdq.revision_before', '', true);
   schema_owner := (select pg_get_userbyid(n.nspowner) from pg_namespace n where n.nspname = 'rdq');
   if to_regnamespace('rdq') is null then
     if not has_database_privilege(current_database(), 'create') then
@@ -115,11 +113,14 @@ begin
     raise insufficient_privilege using
       message = format('role "%s" may not change the schema rdq; its owner is "%s"', current_user, schema_owner),
       hint = format('Connect as the owner, or let an administrator run: alter schema rdq owner to %I;', current_user);
+  elsif to_regprocedure('rdq.revision()') is not null then
+    perform set_config('rdq.revision_before', rdq.revision()::text, true);
   elsif to_regprocedure('rdq.version()') is not null then
-    perform set_config('rdq.version_before', rdq.version(), true);
+    -- These releases had no revision. 0.1 counts as 0, and 0.2 as 1.
+    perform set_config('rdq.revision_before', case when rdq.version() like '0.1.%' then '0' else '1' end, true);
   end if;
 
-  -- Remember the present row versions of all functions and views. inventory.sql takes the ones that this transaction
+  -- Remember the present row versions of all functions and views. prune.sql takes the ones that this transaction
   -- writes for rdq's own, and must leave out any that the caller has written earlier in the same transaction.
   perform set_config('rdq.rows_before', array(
     select concat(p.oid, p.ctid) from pg_proc p where p.pronamespace = 'rdq'::regnamespace
@@ -130,20 +131,20 @@ begin
     where c.relnamespace = 'rdq'::regnamespace
   )::text, true);
 
-  -- The upgrade from 0.1.0 drops views and functions. Remember their privileges, which from_0_1.sql grants again.
+  -- A function or view that is dropped and created anew loses its privileges. Remember them for _restore_grants().
   perform set_config('rdq.grants_before', coalesce(jsonb_agg(g), '[]')::text, true)
   from (
-    select c.relname as name, 'select' as privilege, a.grantee, a.is_grantable
+    select c.oid, c.relname as name, 'select' as privilege, a.grantee, a.is_grantable
     from pg_class c
     cross join aclexplode(c.relacl) a
     where c.relnamespace = 'rdq'::regnamespace and c.relkind = 'v' and a.privilege_type = 'SELECT'
-    union
-    select p.proname, 'execute', a.grantee, a.is_grantable
+      and a.grantee not in (0, c.relowner)
+    union all
+    select p.oid, p.proname, 'execute', a.grantee, a.is_grantable
     from pg_proc p
     cross join aclexplode(p.proacl) a
-    where p.pronamespace = 'rdq'::regnamespace
-  ) g
-  where current_setting('rdq.version_before') like '0.1.%';
+    where p.pronamespace = 'rdq'::regnamespace and a.grantee not in (0, p.proowner)
+  ) g;
 end
 $$;
 
@@ -153,29 +154,12 @@ $$;
 do $$
 declare
   loads_functions constant boolean := current_setting('rdq.upgrade_functions');
+  last_release constant integer := 40;
+  stops_work constant boolean :=
+    loads_functions and nullif(current_setting('rdq.revision_before'), '')::integer < last_release;
   -- The tables to lock exclusively. As few as possible: a call that waits for us at one table may hold another that we
-  -- need, and then we have to begin again. A missing index or column shows which releases' steps are still to run.
-  tables constant name[] := current_setting('rdq.upgrade_tables')::name[] || case
-    when loads_functions and to_regclass('rdq.trip_unread') is null then '{attempt,dead,dedupe,gate,redriven,source,trip}'
-    when loads_functions and to_regclass('rdq.trip_by_offset') is null then '{attempt,dedupe,gate,redriven,source,trip}'
-    when loads_functions and to_regclass('rdq.trip_silent') is null then '{dedupe,trip}'
-  end::name[] || case
-    when loads_functions and to_regclass('rdq.lease_by_place') is null then '{source}'
-  end::name[] || case
-    when loads_functions and (
-      select count(*) < 2 from pg_attribute
-      where (attrelid, attname)
-        in ((to_regclass('rdq.saved_value'), 'changed_at'), (to_regclass('rdq.access'), 'has_functions'))
-    ) then '{access,run,saved_value,tally,token}'
-  end::name[];
-  -- These tables only gain indexes, so a SHARE lock is enough, and readers need not wait while they hold other locks.
-  indexed constant name[] := case
-    when loads_functions and to_regclass('rdq.lease_by_place') is null then '{archived,dead,lease,task}'
-  end::name[] || case
-    when loads_functions and to_regclass('rdq.recovery_task_by_failure') is null then '{incident_record,recovery_task}'
-  end::name[] || case
-    when loads_functions and to_regclass('rdq.lease_by_lane_expiry') is null then '{lease}'
-  end::name[];
+  -- need, and then we have to begin again.
+  tables constant name[] := current_setting('rdq.upgrade_tables');
   timeout constant interval := current_setting('lock_timeout');
   last_deadline constant timestamptz := clock_timestamp() + 12 * timeout;
   deadline timestamptz := clock_timestamp() + timeout;
@@ -192,8 +176,9 @@ declare
   is_held boolean := false;
   holder_waits boolean := true;
 begin
+  perform set_config('rdq.last_release', last_release::text, true);
   select
-    'lock table ' || string_agg(l.relation, ', ') filter (where l.mode in ('access exclusive', 'share'))
+    'lock table ' || string_agg(l.relation, ', ') filter (where l.mode = 'access exclusive')
       || ' in share update exclusive mode',
     array_agg(jsonb_build_object(
       'oid', l.oid,
@@ -205,8 +190,6 @@ begin
       end,
       'nowait', case l.mode when 'view' then '' else ' nowait' end,
       'compatible_modes', '{SIReadLock}' || case l.mode
-        when 'exclusive' then '{AccessShareLock}'
-        when 'share' then '{AccessShareLock,RowShareLock,ShareLock}'
         when 'share update exclusive' then '{AccessShareLock,RowShareLock,RowExclusiveLock}'
       end::text[]
     -- Lock in the order in which most calls do, so that they wait for us before they hold anything that we need. A
@@ -220,19 +203,9 @@ begin
     select
       c.oid, c.relname, format('rdq.%I', c.relname) as relation, c.relowner::regrole as owner,
       case
-        -- Without rdq.cause_note, the steps up to 0015 are still to run, and they change every table.
-        when c.relkind = 'r' and (c.relname = any (tables) or to_regclass('rdq.cause_note') is null) then 'access exclusive'
-        -- Step 0039 corrects a function of 0.2.0, and a call that waited for us inside that function would fail. Such a
-        -- call takes a ticket first, so stop it there.
-        when c.relname in ('due', 'lease') and loads_functions and 'redriven' = any (tables)
-          and current_setting('rdq.version_before') like '0.2.0%' then 'exclusive'
-        -- A redrive of 0.4.0 that had to wait for our lock on rdq.dedupe would conclude that another task holds its
-        -- key. It locks its dead letter first, so stop it there.
-        when c.relname = 'dead' and 'dedupe' = any (tables) and to_regclass('rdq.dedupe_with_suffix') is null then 'exclusive'
-        when c.relname = any (indexed) then 'share'
+        when c.relkind = 'r' and (stops_work or c.relname = any (tables)) then 'access exclusive'
         -- This lock keeps rdq.grant_access out (base/mutex.sql), which changes the same catalogue rows as an upgrade.
         when c.relname = 'access' then 'share update exclusive'
-        when c.relname in ('redrive_run', 'purge_run') and loads_functions then 'exclusive'  -- adopt.sql moves their rows
         when c.relkind = 'v' and loads_functions then 'view'
       end as mode
     from pg_class c
@@ -622,10 +595,12 @@ alter table rdq.dead set (
 -- Corrects ec963b8cb025511603557db61661068e854a67fdbbf43a63f53cfb1b15d5bee1, which needs no repair where it was applied.
 -- Corrects 6e7fdcdfd31ca32401f5f11b490997b5f4635d3666eef2488cbf178429e9abbe too, which PostgreSQL 15.20 refuses over 0.1.0.
 -- Corrects 51832667dc2df94b96cae4b1cc1f077fdb252078534bd52a1c3084bbb4ad2755 too, which took a user's view for rdq's.
+-- Corrects 4181210b277ae9669e8abee3995fa6487e57f4836e400b12246387bec2c6fbc2 too, which fails if repeated on revision 41.
 
 do $$
 declare
-  is_upgrade constant boolean := to_regprocedure('rdq.version()') is not null;
+  -- A schema with a revision has had this step. If yoyo repeats it there, only the new rdq.redrive_run is altered.
+  is_upgrade constant boolean := to_regprocedure('rdq.version()') is not null and to_regprocedure('rdq.revision()') is null;
   change record;
 begin
   for change in
@@ -1882,9 +1857,8 @@ alter table rdq.token
 
 alter table rdq.access add column if not exists has_functions boolean;
 $rdq_files$; end if;
-    execute $rdq_files$-- Reshape: drops those functions of early schemas that return other columns today, because CREATE OR REPLACE cannot
--- change a result. An old function is known by lacking newest_column. The results of all later functions are on record
--- in tests/surface and cannot change, so this list is final.
+    execute $rdq_files$-- Reshape: drops those functions of earlier schemas that return other columns today, because CREATE OR REPLACE cannot
+-- change a result. An old function is known by lacking newest_column.
 --
 -- This is not a migration step, because the migration tool yoyo commits each step before it loads the functions.
 -- Workers would find no rdq.claim in between.
@@ -1897,9 +1871,8 @@ begin
     select p.oid
     from (
       values
-        ('_dead_letter_timeline', 'cut'),
         ('_submit_many', 'outcome'),
-        ('claim', 'lane'), ('exchange', 'lane'), ('dead_letters', 'lane'), ('_low_water_marks', 'turns_from'),
+        ('claim', 'lane'), ('exchange', 'lane'), ('_low_water_marks', 'turns_from'),
         ('recent_queue_stats', 'demand'),
         ('_preview', 'counts')
     ) f (name, newest_column)
@@ -1907,7 +1880,7 @@ begin
     where f.newest_column <> all (p.proargnames)
       -- Leave the function alone if rdq was not installed, or if today's version exists too. It is then an
       -- application's.
-      and current_setting('rdq.version_before') <> ''
+      and current_setting('rdq.revision_before') <> ''
       and not exists (
         select
         from pg_proc n
@@ -1953,11 +1926,6 @@ begin
     -- A failure as rdq.attempt stores it. failed_at is set if a producer has submitted it.
     create type rdq._failure as (
       error_class text collate "C", error_type text collate "C", message text, stack text, detail jsonb, failed_at timestamptz
-    );
-
-    -- Retired in favour of _report_result. Only reports that span an upgrade from revision 24 or earlier use it.
-    create type rdq._answer as (
-      task_id uuid, status text, next_attempt_at timestamptz, dead_reason text, stale boolean, error_class text
     );
 
     -- A visit: all turns of one lane, merged, after a claim has deleted them (lanes/turn.sql). The columns are
@@ -2047,7 +2015,7 @@ begin
 end
 $$;
 
--- Indexes: all that the migrations make. "make tables" writes this file; tables.sql explains them.
+-- Indexes: all that an installation has. "make tables" writes this file; tables.sql explains them.
 
 -- Returns each index, with its table and the statement or constraint that makes it.
 -- Every table has one.
@@ -2130,12 +2098,10 @@ as $$
       ('ended_session', 'ended_session_pkey', 'primary key (expires_at, id)'),
       ('endpoint', 'endpoint_pkey', 'primary key (queue, handler)'),
       ('event_target', 'event_target_pkey', 'primary key (queue, setting)'),
-      ('fail_fast', 'fail_fast_pkey', 'primary key (redrive_id)'),
       ('gate', 'gate_open', 'create index gate_open on rdq.gate (queue) where open_until is not null'),
       ('gate', 'gate_pkey', 'primary key (lane_id)'),
       ('gate_spill', 'gate_spill_pkey', 'primary key (lane_id, version)'),
       ('horizon', 'horizon_pkey', 'primary key (era, announced_at)'),
-      ('incident', 'incident_pkey', 'primary key (queue, kind, fingerprint, lane)'),
       ('incident_lock', 'incident_lock_pkey', 'primary key (queue)'),
       ('incident_log', 'incident_log_by_cause',
         'create index incident_log_by_cause on rdq.incident_log (fingerprint, queue, kind) where fingerprint '
@@ -2204,26 +2170,9 @@ as $$
       ('probe_stream', 'probe_stream_by_time',
         'create index probe_stream_by_time on rdq.probe_stream (queue, probe_at)'),
       ('probe_stream', 'probe_stream_pkey', 'primary key (stream_id)'),
-      ('purge_run', 'purge_run_open',
-        'create index purge_run_open on rdq.purge_run (began_at) where state = ''RUNNING'''),
-      ('purge_run', 'purge_run_pkey', 'primary key (purge_id)'),
       ('queue', 'queue_pkey', 'primary key (queue)'),
       ('queue_count', 'queue_count_pkey', 'primary key (counted_at)'),
       ('queue_setting', 'queue_setting_pkey', 'primary key (queue, setting)'),
-      ('recoverable', 'recoverable_by_age', 'create index recoverable_by_age on rdq.recoverable (queue, since)'),
-      ('recoverable', 'recoverable_in_turn',
-        'create index recoverable_in_turn on rdq.recoverable (recovery_id, tried_at, lot)'),
-      ('recoverable', 'recoverable_pkey', 'primary key (task_id)'),
-      ('recovery', 'recovery_active',
-        'create index recovery_active on rdq.recovery (queue, state) where state <> ''RESTING'''),
-      ('recovery', 'recovery_by_cause',
-        'create index recovery_by_cause on rdq.recovery (queue, fingerprint, state, probe_at)'),
-      ('recovery', 'recovery_by_destination',
-        'create index recovery_by_destination on rdq.recovery (destination, refused_at)'),
-      ('recovery', 'recovery_down',
-        'create index recovery_down on rdq.recovery (destination, failed_at) where is_down and state = '
-        '''RESTING'''),
-      ('recovery', 'recovery_pkey', 'primary key (recovery_id)'),
       ('recovery_cause', 'recovery_cause_by_lift',
         'create index recovery_cause_by_lift on rdq.recovery_cause (queue, lifted_at) where probe_at is not '
         'null'),
@@ -2231,7 +2180,6 @@ as $$
         'create index recovery_cause_by_time on rdq.recovery_cause (queue, probe_at) where probe_at is not '
         'null'),
       ('recovery_cause', 'recovery_cause_pkey', 'primary key (queue, fingerprint)'),
-      ('recovery_inbox', 'recovery_inbox_pkey', 'primary key (queue, at, task_id)'),
       ('recovery_queue', 'recovery_queue_pkey', 'primary key (queue)'),
       ('recovery_task', 'recovery_task_by_age',
         'create index recovery_task_by_age on rdq.recovery_task (queue, since)'),
@@ -2241,17 +2189,6 @@ as $$
       ('recovery_task', 'recovery_task_by_turn',
         'create index recovery_task_by_turn on rdq.recovery_task (incident_id, due_at, lot)'),
       ('recovery_task', 'recovery_task_pkey', 'primary key (task_id)'),
-      ('redrive_passed', 'redrive_passed_pkey', 'primary key (redrive_id, task_id)'),
-      ('redrive_repeat', 'redrive_repeat_pkey', 'primary key (redrive_id, failed_at, task_id)'),
-      ('redrive_round', 'redrive_round_pkey', 'primary key (redrive_id)'),
-      ('redrive_run', 'redrive_run_by_request',
-        'create unique index redrive_run_by_request on rdq.redrive_run (request_hash) where request_hash is '
-        'not null'),
-      ('redrive_run', 'redrive_run_by_time',
-        'create index redrive_run_by_time on rdq.redrive_run (began_at, redrive_id)'),
-      ('redrive_run', 'redrive_run_open',
-        'create index redrive_run_open on rdq.redrive_run (began_at) where settled_at is null'),
-      ('redrive_run', 'redrive_run_pkey', 'primary key (redrive_id)'),
       ('redriven', 'redriven_extra',
         'create index redriven_extra on rdq.redriven (recovery_id) where recovery_id is not null and outcome '
         'is null'),
@@ -2272,8 +2209,6 @@ as $$
       ('run_edit', 'run_edit_pkey', 'primary key (run_id, task_id)'),
       ('runner', 'runner_pkey', 'primary key (runner)'),
       ('saved_value', 'saved_value_pkey', 'primary key (task_id, kind)'),
-      ('selected', 'selected_pkey', 'primary key (selection_id, dead_at, task_id)'),
-      ('selection', 'selection_pkey', 'primary key (selection_id)'),
       ('source', 'source_pkey', 'primary key (queue)'),
       ('spared', 'spared_pkey', 'primary key (queue, at)'),
       ('stack', 'stack_pkey', 'primary key (key, copy)'),
@@ -2287,7 +2222,6 @@ as $$
       ('task', 'task_pkey', 'primary key (id)'),
       ('token', 'token_pkey', 'primary key (id)'),
       ('token_use', 'token_use_pkey', 'primary key (id)'),
-      ('told_cause', 'told_cause_pkey', 'primary key (queue, fingerprint, lane_id)'),
       ('trip', 'trip_by_content',
         'create index trip_by_content on rdq.trip (digest, presumed, claimed_at) where letter_id is null'),
       ('trip', 'trip_by_digest',
@@ -2323,7 +2257,7 @@ $$;
 --
 -- An application may have objects in the schema too. A role named rdq even creates them here by default, because the
 -- search path begins with "$user". So code that drops objects or changes their privileges takes only those that these
--- functions list. upgrade/inventory.sql writes rdq._loaded_names().
+-- functions list. upgrade/prune.sql writes rdq._loaded_names().
 
 -- Returns rdq's tables and views.
 create or replace function rdq._own_relations() returns setof oid
@@ -2373,20 +2307,32 @@ begin
 end
 $$;
 
--- Returns the names of the private routines that revisions up to 34 may have left, since those kept no inventory.
+-- Returns what revisions up to 34 may have left, since those kept no inventory: views and types, public routines with
+-- the number of their parameters, and private routines.
 create or replace function rdq._former_names() returns text[]
 language sql immutable
 as $$
   select '{
-    _abandon_places, _admit_new, _advance_purge, _advance_purges, _advance_redrive, _advance_redrives, _advice_if_hung,
-    _after_extra_attempt, _after_failure, _after_own_attempt, _ahead_of_clock,
-    _announce_breaker, _announce_cause, _announce_redrive,
-    _answer_known, _answer_wait, _apply_verb, _as_json, _as_seen, _ask_fail_fast, _asked_to_wait, _attempt,
-    _attempt_count, _attempts_in, _audit_recovery, _audit_withdrawal, _audited_payload, _backed_off, _begin_redrive,
-    _begin_slowly, _beside_their_key, _blocked_by_key, _borrow_key, _breaker_sample, _bury_doomed, _canaries,
-    _cancel_in_flight, _cancel_pending, _cancelled_attempt, _candidates, _carried_in, _cause_event, _cause_of_halt,
-    _cause_rests_until, _causes_by_lane, _causes_of_waiting, _causes_read, _causes_walked, _changed_error_of_cause,
-    _check_action_filter, _check_edit, _check_edits, _check_erasure, _check_fields, _check_imported, _check_keep_dead,
+    type _answer, view purges, view redrives,
+
+    alter_redrive/3, archive_many/3, callbacks/1, cancel_many/3, cancel_purge/2, cancel_redrive/2, cancel_where/8,
+    dead_letter_groups/11, dead_letter_groups/9, dead_letter_timeline/10, dead_letter_timeline/11,
+    dead_letter_totals/11, dead_letter_trends/12, dead_letters/10, dead_letters/11, dlq_archive/2, dlq_purge/2,
+    dlq_purge_batch/2, dlq_redrive/2, dlq_restore/2, fix_evidence/2, known_redrive/2, pause_lane/4,
+    pause_lane_as_seen/5, pause_redrive/2, purge_many/3, purge_where/11, purge_where/14, redrive_lane/4, redrive_many/8,
+    redrive_outlook/1, redrive_progress/1, redrive_slow_start/1, redrive_status/1, redrive_where/15, redrive_where/22,
+    restore_many/3, resume_lane/3, resume_lane_as_seen/4, resume_queue/2, resume_queue_as_seen/3, resume_redrive/2,
+    resume_redrive_as_seen/3, retry_now_batch/2, revert_redrive/2, start_purge/13,
+
+    _abandon_places, _admit_new, _adopt_incidents, _adopt_runs, _adopt_tasks, _advance_purge, _advance_purges,
+    _advance_redrive, _advance_redrives, _advice_if_hung, _after_extra_attempt, _after_failure, _after_own_attempt,
+    _ahead_of_clock, _announce_breaker, _announce_cause, _announce_redrive, _answer_known, _answer_wait, _apply_verb,
+    _as_json, _as_seen, _ask_fail_fast, _asked_to_wait, _at_once, _attempt, _attempt_count, _attempts_in,
+    _audit_recovery, _audit_withdrawal, _audited_payload, _backed_off, _batch_at_once, _begin_redrive, _begin_slowly,
+    _beside_their_key, _blocked_by_key, _borrow_key, _breaker_sample, _bury_doomed, _canaries, _cancel_in_flight,
+    _cancel_pending, _cancelled_attempt, _candidates, _carried_in, _cause_event, _cause_of_halt, _cause_rests_until,
+    _causes_by_lane, _causes_of_waiting, _causes_read, _causes_walked, _changed_error_of_cause, _check_action_filter,
+    _check_edit, _check_edits, _check_erasure, _check_expected, _check_fields, _check_imported, _check_keep_dead,
     _check_lengths, _check_live_filter, _check_no_rival, _check_no_run_by_cause, _check_not_taken, _check_order,
     _check_pace, _check_pairs, _check_payloads, _check_sizes, _check_term, _check_together, _check_token, _claimed_from,
     _closed_queues, _conclude_probes, _conclude_runs, _continue_runs, _copy_stacks, _count_queues, _count_redriven,
@@ -2396,43 +2342,44 @@ as $$
     _doctor_runners, _doomed_life, _doubt_about, _drop_after_guard, _drop_stacks, _drop_tasks, _earliest_death,
     _edit_sent, _end_doubt, _end_incidents, _ends, _enveloped_task, _error_rules, _event_settings, _expect_dead,
     _expected_life, _expire_tasks, _expired_leases, _exported, _facts, _fail, _fail_fast, _fail_first, _failed_attempt,
-    _failing_share, _failure_matches, _find_failing, _finding, _findings, _flow_settings, _follow, _follow_causes,
-    _follow_failing, _follow_key, _follow_the_clock, _forget_causes, _forget_places, _forget_selections, _free_places,
-    _frequent_lanes, _go_on_recovering, _halted, _has_calmed, _has_edited_dead, _has_healthy_peer, _has_host_triggers,
-    _has_nothing_to_recover, _has_overdue, _has_passed_trial, _has_progress, _has_span, _has_time_literal, _head,
-    _health, _hearten, _held_by, _hold_key, _hold_on, _hold_until_commit, _in_lane, _in_streaks, _is_blank,
-    _is_busy_code, _is_callback_running, _is_calm, _is_history_too_large, _is_json_document, _is_key_held,
-    _is_left_alone, _is_only_ordered, _is_paused, _is_plain_failure, _is_recovering, _is_selected, _is_stopped,
-    _is_stuck, _is_ticket_locked, _is_unfit, _join_live, _join_waiting, _judge_failing, _judge_redrive, _judge_told,
-    _judged, _keep_apart, _keep_gate_until, _keep_places, _keep_turns, _key_filter, _known_no_more, _lane_rules,
-    _lanes_to_sweep, _lanes_with_dead, _lanes_with_letters, _last_sent_by, _late_success_warnings, _lately_run,
-    _latest_letters, _lease_out, _left_of, _lenders, _lent_key, _let_rest, _letter_warnings, _letters, _letters_in,
-    _lift_causes, _lift_lanes, _line_ahead, _live_matching, _lock_for_upgrade, _lock_note, _lock_recovery,
-    _lock_redrive, _lock_tasks_of_key, _longest_grace, _many, _marked, _matched_by_queue, _max_out, _may_borrow_key,
-    _may_follow_key, _may_halt, _may_see_run, _missing_privileges, _move_redrive, _move_where, _needs_a_person,
-    _needs_canary, _needs_rows, _never_worked, _new_gate, _new_incident, _new_redrive, _new_task, _newest,
-    _newest_code_version, _newest_matching, _newest_of_few, _newest_of_fingerprint, _newest_of_queue, _newest_read,
-    _news, _next_attempt, _next_attempts, _next_dead, _next_turn_at, _not_before, _note_first_checkpoint, _note_news,
-    _note_redriven, _note_repeats, _note_spared, _numbered_key, _observe, _observed, _oldest_selected, _origin_has,
-    _overlapping, _overlaps, _parked, _parse_tasks, _pass_dead, _passes, _patch_warnings, _pinned_type, _prepare_lanes,
-    _probe, _probe_causes, _purge_audited, _put_back, _ran_again, _read_action, _read_inbox, _read_selection,
-    _read_tasks, _recall_unwanted, _recover_queue, _recovering_incidents, _recovers, _recovery_is_paused, _redrive,
-    _redrive_counts, _redrive_groups, _redrive_one, _redrive_run, _redrive_warnings, _redrive_where, _refuse,
-    _refuse_recover, _regroup, _renew_places, _repeat, _report, _report_each, _reported_class, _reports_refusal,
-    _requested_before, _requested_redrive, _reschedule, _restore_one, _resumed, _retain, _retire_empty, _retire_gate,
-    _retry_now, _retry_options, _retry_selection, _retrying_again, _return_key, _revert, _reverted_since,
-    _review_causes, _review_deaths, _revoke_from_public, _round, _run_in_the_way, _run_pressure,
-    _scheduled_ahead, _search_task,
-    _searched_keys, _seems_unserved, _select_ids, _selected_by_queue, _selection, _send, _send_about_cause,
-    _send_canary, _send_heads, _send_next, _send_spread, _serve_each, _serve_lane, _serve_turns, _serves_redrive,
-    _set_event_targets, _set_lock_timeout, _setback, _setting_rules, _settings_carrying, _settled, _share_key, _sieves,
-    _skips_of_redrive, _slow_start_allows, _source_warnings, _start_heads, _start_recovery_run, _starts_slowly,
-    _store_redrive, _store_selection, _store_stacks, _succeed, _summary, _suspect, _sweep_loose_stacks, _sweep_stacks,
-    _take, _take_after, _take_heads, _take_mutex, _take_of_lane, _take_probes, _take_turn, _take_turns, _tallies,
-    _tally, _task_ahead, _tasks_carrying, _tasks_of_key, _tell_cause, _tell_end, _tell_ongoing, _tell_recovery,
-    _term_edge, _term_pattern, _ticket, _totals, _traces, _try_key, _try_turn, _turn, _typed_members, _unpark,
-    _vanished_attempt, _wait_after, _waiting_in, _waiting_lanes, _waits, _wake_others, _weigh_evidence, _whole_failure,
-    _wind_up, _with_fact, _with_task_ids, _withdrawals, _word_edge
+    _failing_share, _failure_matches, _filter, _find_failing, _finding, _findings, _flow_settings, _follow,
+    _follow_causes, _follow_failing, _follow_key, _follow_the_clock, _forget_causes, _forget_lost_roles,
+    _forget_lost_tokens, _forget_places, _forget_selections, _free_places, _frequent_lanes, _go_on_recovering, _halted,
+    _has_calmed, _has_edited_dead, _has_healthy_peer, _has_host_triggers, _has_nothing_to_recover, _has_overdue,
+    _has_passed_trial, _has_progress, _has_span, _has_time_literal, _head, _health, _hearten, _held_by, _hold_key,
+    _hold_on, _hold_until_commit, _in_lane, _in_streaks, _is_behind, _is_blank, _is_busy_code, _is_callback_running,
+    _is_calm, _is_history_too_large, _is_json_document, _is_key_held, _is_left_alone, _is_on_trial, _is_only_ordered,
+    _is_paused, _is_plain_failure, _is_recovering, _is_selected, _is_stopped, _is_stuck, _is_ticket_locked, _is_unfit,
+    _join_live, _join_waiting, _judge_failing, _judge_redrive, _judge_told, _judged, _keep_apart, _keep_gate_until,
+    _keep_places, _keep_turns, _key_filter, _known_no_more, _lane_rules, _lanes_to_sweep, _lanes_with_dead,
+    _lanes_with_letters, _last_sent_by, _late_success_warnings, _lately_run, _latest_letters, _lease_out, _left_of,
+    _lenders, _lent_key, _let_rest, _letter_warnings, _letters, _letters_in, _lift_causes, _lift_lanes, _line_ahead,
+    _live_matching, _lock_for_upgrade, _lock_note, _lock_recovery, _lock_redrive, _lock_tasks_of_key, _longest_grace,
+    _many, _many_at_once, _marked, _matched_by_queue, _max_out, _may_borrow_key, _may_follow_key, _may_halt,
+    _may_see_run, _missing_privileges, _move_redrive, _move_where, _needs_a_person, _needs_canary, _needs_rows,
+    _never_worked, _new_gate, _new_incident, _new_redrive, _new_task, _newest, _newest_code_version, _newest_matching,
+    _newest_of_few, _newest_of_fingerprint, _newest_of_queue, _newest_read, _news, _next_attempt, _next_attempts,
+    _next_dead, _next_turn_at, _not_before, _note_first_checkpoint, _note_news, _note_redriven, _note_repeats,
+    _note_spared, _numbered_key, _observe, _observed, _oldest_selected, _opened_if_proven, _origin_has, _overlapping,
+    _overlaps, _parked, _parse_tasks, _pass_dead, _passes, _patch_warnings, _pause_for_drain, _pinned_type,
+    _prepare_lanes, _probe, _probe_causes, _purge_audited, _put_back, _ran_again, _read_action, _read_inbox,
+    _read_selection, _read_tasks, _recall_unwanted, _recover_queue, _recovering_incidents, _recovers,
+    _recovery_is_paused, _redrive, _redrive_counts, _redrive_groups, _redrive_one, _redrive_run, _redrive_warnings,
+    _redrive_where, _refuse, _refuse_recover, _regroup, _released_options, _renew_places, _repeat, _report,
+    _report_each, _reported_class, _reports_refusal, _requested_before, _requested_redrive, _reschedule, _restore_one,
+    _resumed, _retain, _retire_empty, _retire_gate, _retry_now, _retry_options, _retry_selection, _retrying_again,
+    _return_key, _revert, _reverted_since, _review_causes, _review_deaths, _revoke_from_public, _round, _run_in_the_way,
+    _run_pressure, _scheduled_ahead, _search_task, _searched_keys, _seems_unserved, _select_ids, _selected_by_queue,
+    _selection, _send, _send_about_cause, _send_canary, _send_heads, _send_next, _send_spread, _serve_each, _serve_lane,
+    _serve_turns, _serves_redrive, _set_event_targets, _set_lock_timeout, _setback, _setting_rules, _settings_carrying,
+    _settled, _share_key, _sieves, _skips_of_redrive, _slow_start_allows, _source_warnings, _start_heads,
+    _start_recovery_run, _starts_slowly, _store_redrive, _store_selection, _store_stacks, _succeed, _summary, _suspect,
+    _sweep_loose_stacks, _sweep_stacks, _take, _take_after, _take_heads, _take_mutex, _take_of_lane, _take_probes,
+    _take_turn, _take_turns, _tallies, _tally, _task_ahead, _tasks_carrying, _tasks_of_key, _tell_cause, _tell_end,
+    _tell_ongoing, _tell_recovery, _term_edge, _term_pattern, _ticket, _totals, _traces, _try_key, _try_turn, _turn,
+    _typed_members, _unpark, _vanished_attempt, _wait_after, _waiting_in, _waiting_lanes, _waits, _wake_others,
+    _weigh_evidence, _whole_failure, _wind_up, _with_fact, _with_released_guard, _with_task_ids, _withdrawals,
+    _word_edge
   }'::text[]
 $$;
 
@@ -2940,22 +2887,6 @@ begin
     create table if not exists rdq_citus.anchor (id integer primary key check (false));
     perform create_distributed_table('rdq_citus.anchor', 'id', colocate_with => 'none', shard_count => 1);
   end if;
-  -- Citus has copied functions of 0.2.0 to the worker nodes, some with EXECUTE for PUBLIC. Objects of the application
-  -- may depend on the copies, so they are not dropped. Instead, PUBLIC loses its rights, and Citus is told to stop
-  -- treating the functions as distributed, so that it makes no more copies.
-  if citus_is_coordinator() and to_regclass('rdq.task') is not null and exists (
-    select from pg_dist_object o where (pg_identify_object(o.classid, o.objid, o.objsubid)).schema = 'rdq'
-  ) then
-    revoke all on all routines in schema rdq from public;
-    -- Once more, because the first REVOKE has made Citus copy the new functions that the old ones call.
-    revoke all on all routines in schema rdq from public;
-    -- Older versions of Citus lack this form of the function, and can unmark only objects that have been dropped.
-    if to_regprocedure('citus_unmark_object_distributed(oid, oid, integer, boolean)') is not null then
-      perform citus_unmark_object_distributed(o.classid, o.objid, o.objsubid, false)
-      from pg_dist_object o
-      where (pg_identify_object(o.classid, o.objid, o.objsubid)).schema = 'rdq';
-    end if;
-  end if;
   perform rdq._propagate_ddl(propagation);
 end
 $$;
@@ -2980,17 +2911,15 @@ $$;
 
 -- Revision: the number that orders schemas. It rises with every change of sql/ or migrations/ that reaches main.
 --
--- People install from a checkout, so every state of main counts as released. The revision is the last number of
--- rdq.version(), because released installers and clients compare that text, and so recognize a newer schema too. "make
--- release" raises it.
+-- It is the last number of rdq.version(), because the clients and installers of 0.8.0 compare that text.
 
 create or replace function rdq.version() returns text
 language sql immutable
 return '0.2.41';
 
 comment on function rdq.version() is
-'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
-other beginning. It is not the version of rdq. To see which schema you have, call `rdq.revision`.';
+'Returns `0.2.` and the revision of this schema, as a text. It is not the version of rdq. To compare schemas, call
+`rdq.revision`.';
 
 create or replace function rdq.revision() returns integer
 language sql stable
@@ -3108,8 +3037,9 @@ $$;
 --   moved    copied by a dump, logical replication or pg_upgrade. The server's id or the xmin then differs from the
 --            stamp. A physical copy, such as a standby, keeps both, as it keeps the OIDs of the roles.
 --   unbound  a moved row whose role was not found. Its role_oid is null, and it never applies again.
---   old row  one that a revision up to 34 has written. It has no stamp, and its role is in the column "role", until a
---            tick converts it. In every other row that column names no role, so that a restore needs none.
+--   old row  one that a revision up to 34 has written. It has no stamp, and its role is in the column "role". The
+--            upgrade converts it, but on a logical subscriber only the first tick after the cut-over does. In every
+--            other row that column names no role, so that a restore needs none.
 
 -- Returns the role with this name, or null if there is none.
 create or replace function rdq._role(name text) returns regrole
@@ -3206,10 +3136,8 @@ begin
 end
 $$;
 
--- Brings rdq.access and rdq.token up to date with the server's roles, unless another session is changing access. An
--- upgrade passes keeps_old, which leaves old rows unconverted, because calls of a revision up to 34 may still be under
--- way, and read them.
-create or replace function rdq._refresh_roles(keeps_old boolean default false) returns void
+-- Brings rdq.access and rdq.token up to date with the server's roles, unless another session is changing access.
+create or replace function rdq._refresh_roles() returns void
 language plpgsql
 as $$
 declare
@@ -3229,14 +3157,14 @@ begin
   if not (rdq._sees_subscriptions() and exists (select from rdq._subscriptions('rdq.access')))
     and rdq._try_mutex('rdq.access')
   then
-    perform rdq._refresh_access(here, keeps_old);
-    perform rdq._refresh_tokens(here, keeps_old);
+    perform rdq._refresh_access(here);
+    perform rdq._refresh_tokens(here);
   end if;
 end
 $$;
 
 -- Does the work of _refresh_roles() for rdq.access.
-create or replace function rdq._refresh_access(here text, keeps_old boolean) returns void
+create or replace function rdq._refresh_access(here text) returns void
 language plpgsql
 as $$
 declare
@@ -3245,11 +3173,8 @@ begin
   for was in
     with stale as (
       delete from rdq.access a
-      where (
-          rdq._is_stale_role(a.role_oid, a.rolname, a.stamp, rdq._stamp(here, a.xmin))
-          or rdq._is_regranted(a.role_oid, a.capability, a.has_functions)
-        )
-        and not (keeps_old and a.stamp is null and not rdq._is_inherited(a.role, a.capability, a.queues, a.xmin))
+      where rdq._is_stale_role(a.role_oid, a.rolname, a.stamp, rdq._stamp(here, a.xmin))
+        or rdq._is_regranted(a.role_oid, a.capability, a.has_functions)
       returning a.*, a.xmin
     )
     -- is_moved is null for an old row.
@@ -3322,7 +3247,7 @@ language sql stable
 return jsonb_build_object('role', quote_ident(role_name), 'capability', capability, 'queues', queues);
 
 -- Does the work of _refresh_roles() for rdq.token. Skips the tokens that are locked.
-create or replace function rdq._refresh_tokens(here text, keeps_old boolean) returns void
+create or replace function rdq._refresh_tokens(here text) returns void
 language plpgsql
 as $$
 declare
@@ -3334,7 +3259,6 @@ begin
     select t as token, t.xmin, (t.stamp <> rdq._stamp(here, t.xmin)) is true as is_moved
     from rdq.token t
     where rdq._is_stale_role(t.role_oid, t.role_name, t.stamp, rdq._stamp(here, t.xmin))
-      and not (keeps_old and t.stamp is null)
     for update skip locked
   loop
     was := stale.token;
@@ -3902,7 +3826,7 @@ return case
 end;
 
 comment on function rdq.audit_verb(text) is
-'Returns the verb of a row of the audit, whichever call has written it: `redrive`, `cancel`, `archive`, `restore`, `purge` or
+'Returns the verb of a row of the audit, whatever its `action` is called: `redrive`, `cancel`, `archive`, `restore`, `purge` or
 `erase`. It is null for every other `action`, such as the pause of a run. Both the start of a run and its batches have a verb.';
 
 -- Writes a row of the audit. Everything that is audited goes through this function. Keeps at most 4 KiB of a reason.
@@ -4213,7 +4137,7 @@ end
 $$;
 
 -- Server: what rdq-server asks under its own login, besides checking tokens: whether a session of the console has
--- ended, and whether a request has been seen before. Each answer is only a yes or a no.
+-- ended, and whether a task exists. Each answer is only a yes or a no.
 --
 -- A session is a signed cookie, which the database never sees. Only a sign-out is stored, until the cookie has expired.
 
@@ -4281,27 +4205,7 @@ end
 $$;
 
 comment on function rdq.known_tasks(uuid[]) is
-'Returns those of the ids that belong to a task. With it, the server finds the tasks of an `Idempotency-Key` that was
-stored with its quotes. Errors: RD007.';
-
-create or replace function rdq.known_redrive(role text, request_id text) returns boolean
-language plpgsql stable security definer
-set search_path = pg_catalog, pg_temp
-set enable_seqscan = off
-set plan_cache_mode = force_generic_plan
-as $$
-begin
-  perform rdq._require_anywhere('server');
-  return exists (
-    select
-    from rdq.run r
-    where r.request_hash = sha256(convert_to(quote_literal(role collate "C") || request_id collate "C", 'UTF8'))
-  );
-end
-$$;
-
-comment on function rdq.known_redrive(text, text) is
-'Tells whether a role has started a run with this `request_id`. It serves the same purpose as `rdq.known_tasks`.
+'Returns those of the ids that belong to a task. A server may ask it before a submit with an `Idempotency-Key`.
 Errors: RD007.';
 
 -- Compression: long values are compressed with lz4 if the server was built with it.
@@ -4868,6 +4772,21 @@ begin
     order by a.attempt_no
     limit 1
   ) is true;
+end
+$$;
+
+-- Raises RD004, saying that something was paused or has halted since the caller looked. stop is the audit's row of
+-- that.
+create or replace function rdq._refuse_newer_stop(stop rdq.audit) returns void
+language plpgsql
+as $$
+begin
+  raise sqlstate 'RD004' using
+    column = 'seen_at',
+    message = format('since you looked, it %s%s; nothing was changed',
+      case when stop.action like 'halt%' then 'has halted' else 'was paused by ' || stop.actor end,
+      ' (' || rdq._clip(stop.reason, 200) || ')'),
+    hint = 'Look at it again, and then decide.';
 end
 $$;
 
@@ -6210,20 +6129,23 @@ comment on function rdq.pause_queue(text, text) is
 'Stops workers from claiming tasks of the queue. Running tasks continue, new tasks are accepted, and deadlines
 still apply. Runners give back the tasks that they have claimed ahead. Errors: RD001, RD007, RD010.';
 
-create or replace function rdq.resume_queue(queue text, reason text default null) returns void
+create or replace function rdq.resume_queue(queue text, reason text default null, seen_at timestamptz default null)
+returns void
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 as $$
 begin
   perform rdq._require('operator', queue);
-  perform rdq._set_pause(queue, false, reason);
+  perform rdq._set_pause(queue, false, reason, seen_at);
   perform rdq._wake_workers(array[queue]);
 end
 $$;
 
-comment on function rdq.resume_queue(text, text) is
-'Lets workers claim tasks of a paused queue again. It wakes them, unless the queue''s `notify` is false. Errors: RD001,
-RD004 (`rdq-runner cluster drain` is moving its tasks), RD007, RD010.';
+comment on function rdq.resume_queue(text, text, timestamptz) is
+'Lets workers claim tasks of a paused queue again. It wakes them, unless the queue''s `notify` is false. With `seen_at`,
+the time at which you looked, it refuses to end a pause that began later.
+
+Errors: RD001, RD004 (paused after `seen_at`, or `rdq-runner cluster drain` is moving its tasks), RD007, RD010.';
 
 -- Wakes the workers of those queues whose notify is on.
 create or replace function rdq._wake_workers(queues text[]) returns void
@@ -6233,8 +6155,9 @@ as $$
 $$;
 
 -- Pauses or resumes a queue. If that changes anything, it writes a row of the audit, and tells workers that have claimed ahead
--- of a pause.
-create or replace function rdq._set_pause(queue text, pause boolean, reason text) returns void
+-- of a pause. Refuses (RD004) if the queue was paused after seen_at.
+create or replace function rdq._set_pause(queue text, pause boolean, reason text, seen_at timestamptz default null)
+returns void
 language plpgsql
 set lock_timeout = '5s'
 as $$
@@ -6245,6 +6168,14 @@ begin
   -- Not "for update", which would wait for producers that hold the key of this row.
   select q.* into before from rdq.queue q where q.queue = _set_pause.queue collate "C" for no key update;
   after := rdq._queue(queue);
+  -- The check follows the lock, so of two calls at the same moment the second waits, and then sees the first's pause.
+  if seen_at is not null then
+    perform rdq._refuse_newer_stop(a)
+    from rdq.audit a
+    where a.queue = _set_pause.queue collate "C" and a.at > seen_at and a.action = 'pause_queue'
+    order by a.at desc
+    limit 1;
+  end if;
   after.paused_at := case when pause then coalesce(before.paused_at, clock_timestamp()) end;
   after.pause_reason := case when pause then rdq._clip_message(reason) end;
   after := rdq._keep_drain(before, after, reason);
@@ -17063,20 +16994,6 @@ comment on function rdq.callbacks_by_protocol(text[], text[]) is
 'Gives a runner the endpoints of the queues that have one of the `protocols`: `http` or `grpc`. Null `queues` means every
 queue in which the caller may work. Errors: RD001, RD002, RD007.';
 
-create or replace function rdq.callbacks(queues text[])
-returns table (queue text, handler text, url text, timeout interval, headers jsonb, secret text, response_rules jsonb)
-language plpgsql stable security definer
-set search_path = pg_catalog, pg_temp
-as $$
-begin
-  return query select * from rdq.callbacks_by_protocol(queues, '{http}');
-end
-$$;
-
-comment on function rdq.callbacks(text[]) is
-'Returns the HTTP endpoints of the queues, as `rdq.callbacks_by_protocol` does. A runner that knows only HTTP thus releases
-the tasks of other endpoints, instead of failing them. Errors: RD001, RD002, RD007.';
-
 -- Returns the protocol of an endpoint: http or grpc.
 create or replace function rdq._protocol(url text) returns text
 language sql immutable
@@ -17511,8 +17428,13 @@ does that for all of them. The change applies at once; tasks that are running co
 
 Errors: RD001, RD002, RD007, RD010.';
 
-create or replace function rdq.pause_lane(queue text, lane text, reason text default null, until timestamptz default null)
-returns void
+create or replace function rdq.pause_lane(
+  queue text,
+  lane text,
+  reason text default null,
+  until timestamptz default null,
+  seen_at timestamptz default null
+) returns void
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 as $$
@@ -17523,6 +17445,7 @@ begin
       message = format('until is %s', until),
       hint = 'Give a time in the future, or null to pause the lane until it is resumed.';
   end if;
+  perform rdq._check_lane_seen(queue, lane, seen_at) where seen_at is not null;
   perform rdq._change_lane('pause_lane', queue, lane, jsonb_build_object(
     'paused_until', coalesce(until, 'infinity'), 'pause_reason', rdq._clip_message(reason)
   ), reason);
@@ -17530,11 +17453,19 @@ begin
 end
 $$;
 
-comment on function rdq.pause_lane(text, text, text, timestamptz) is
+comment on function rdq.pause_lane(text, text, text, timestamptz, timestamptz) is
 'Stops workers from claiming tasks of one lane. That lasts until it is resumed or the time `until` has come. Running
-tasks continue, new tasks are accepted, and deadlines still apply. Errors: RD001, RD002, RD007, RD010.';
+tasks continue, new tasks are accepted, and deadlines still apply. With `seen_at`, the time at which you looked, it
+refuses to replace a pause that began later.
 
-create or replace function rdq.resume_lane(queue text, lane text, reason text default null) returns void
+Errors: RD001, RD002, RD004 (paused after `seen_at`), RD007, RD010.';
+
+create or replace function rdq.resume_lane(
+  queue text,
+  lane text,
+  reason text default null,
+  seen_at timestamptz default null
+) returns void
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 as $$
@@ -17542,6 +17473,7 @@ declare
   was text;
 begin
   perform rdq._require('operator', queue), rdq._check_named_lane(queue, lane);
+  perform rdq._check_lane_seen(queue, lane, seen_at) where seen_at is not null;
   was := (rdq._lane_block(rdq._queue(queue), rdq._lane_id(queue, lane))).blocked_by;
   perform rdq._change_lane('resume_lane', queue, lane, '{"paused_until": null, "pause_reason": null}', reason);
   perform rdq._close_breaker(queue, lane, reason);
@@ -17553,14 +17485,33 @@ begin
 end
 $$;
 
-comment on function rdq.resume_lane(text, text, text) is
+comment on function rdq.resume_lane(text, text, text, timestamptz) is
 'Ends the pause of a lane, and closes its circuit breaker if that is open. The lane then runs at full speed at once,
 without probes.
 
 If the lane is neither paused nor stopped by its breaker, but waits for the handler of a cancelled or timed-out task,
 it stops waiting. Use that for a handler that hangs.
 
-Errors: RD001, RD002, RD007, RD010.';
+With `seen_at`, the time at which you looked, it refuses to end a pause that began later.
+
+Errors: RD001, RD002, RD004 (paused after `seen_at`), RD007, RD010.';
+
+-- Locks a lane, and refuses (RD004) if it was paused after seen_at. The check follows the lock, so of two calls at the
+-- same moment the second waits, and then sees the first's pause.
+create or replace function rdq._check_lane_seen(queue text, lane text, seen_at timestamptz) returns void
+language plpgsql
+as $$
+begin
+  -- An empty change, made only to lock the lane.
+  perform rdq._change_lane('pause_lane', queue, lane, '{}', null);
+  perform rdq._refuse_newer_stop(a)
+  from rdq.audit a
+  where a.queue = _check_lane_seen.queue collate "C" and a.at > seen_at and a.action = 'pause_lane'
+    and a.filter = rdq._lane_filter(lane)
+  order by a.at desc
+  limit 1;
+end
+$$;
 
 -- Applies changes, a JSON object of columns and values, to a lane's row in rdq.lane. The row is deleted if no setting
 -- is left. Gives the lane a turn, so that claims notice, and writes a row of the audit if anything has changed.
@@ -18234,9 +18185,7 @@ $$;
 -- Tells whether a failure was reported while its handler may still run.
 create or replace function rdq._is_still_running(failure jsonb) returns boolean
 language sql immutable
--- Python runners and Go workers before 0.3.0 do not send still_running. For them, the error type rdq_runner.TimedOut
--- means that the handler runs on. Newer workers send the key, and then the type is ignored.
-return coalesce(rdq._is_set(failure ->> 'still_running'), failure ->> 'type' = 'rdq_runner.TimedOut', false);
+return coalesce(rdq._is_set(failure ->> 'still_running'), false);
 
 -- Rate: how many tasks a lane may start per second.
 --
@@ -19376,21 +19325,6 @@ begin
 end
 $$;
 
--- Tells whether a dead letter would have to wait for an earlier one of its lane if it were redriven.
-create or replace function rdq._is_behind(letter rdq.dead) returns boolean
-language plpgsql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-begin
-  return rdq._waits_for_dead(rdq._queue(letter.queue))
-    and (letter.seq > (select x.seq from rdq.dead x where x.lane_id = letter.lane_id and x.blocks order by x.seq limit 1)) is true;
-end
-$$;
-
 -- Returns the lane of a task after a redrive. It keeps its lane, unless the target queue names lanes after handlers
 -- (lane_by) and the task had no other lane. Then the lane is the name of its handler, or of to_handler.
 create or replace function rdq._lane_after_redrive(lane text, handler text, to_handler text, lane_by text) returns text
@@ -19671,8 +19605,8 @@ begin
       end as writes_gate
   ) n;
   if begin_to_spill is not null then
-    -- These gates begin to spill now, but may have a stale row in rdq.gate_spill: a claim of an older release, running
-    -- during an upgrade, overwrites the flag in the gate and leaves that row. _spill() would update the row without
+    -- These gates begin to spill now, but may have a stale row in rdq.gate_spill: claims of early releases have
+    -- overwritten the flag in the gate and left that row. _spill() would update the row without
     -- setting the flag, and nobody would read the tat. So delete it first.
     perform rdq._delete_spills(begin_to_spill);
   end if;
@@ -21018,8 +20952,7 @@ begin
 end
 $$;
 
--- The conditions of _matches() that also apply to rows of rdq.death_count. No key is added here: they are the
--- parameters of rdq.dead_letter_trends.
+-- The conditions of _matches() that also apply to rows of rdq.death_count. _trend_filter() lists their keys.
 create or replace function rdq._cause_matches(
   filter jsonb, queue text, handler text, error_type text, error_class text, reason text, fingerprint text
 ) returns boolean
@@ -21056,9 +20989,6 @@ return rdq._cause_matches(
   and (filter -> 'task_ids' is null or letter.task_id = any (rdq._task_ids(filter)))
   and (patterns is null or letter.queue like any (patterns))
   and (filter ->> 'lane' is null or letter.lane_id = rdq._lane_id(letter.queue, filter ->> 'lane'))
-  -- A filter with the key "selection" matches nothing. Only a call of revision 7 that is still running during an
-  -- upgrade can have it, and it stands for a list of ids that this function does not read.
-  and not filter ? 'selection'
   -- The test of task_id is for _check_conditions(), which passes a letter of nulls: FIELD=(absent) would match that.
   and (not filter ? 'where'
     or (letter.task_id is not null and rdq._document(letter.task_id) @@ rdq._where_path(filter ->> 'where')) is true);
@@ -21153,10 +21083,8 @@ begin
     filter := filter || jsonb_build_object('task_ids', array(select distinct unnest(task_ids) order by 1));
   end if;
   filter := filter
-    || rdq._filter(
-      queue, filter ->> 'handler', filter ->> 'error_type', filter ->> 'error_class', filter ->> 'dead_reason',
-      filter ->> 'fingerprint', rdq._bound(filter, 'since'), rdq._bound(filter, 'until')
-    )
+    || rdq._read_failure_keys(filter)
+    || jsonb_strip_nulls(jsonb_build_object('since', rdq._bound(filter, 'since'), 'until', rdq._bound(filter, 'until')))
     || rdq._read_cause(queue, filter ->> 'cause', filter -> 'fingerprints');
   perform rdq._check_conditions(filter);
   for warning in select w.warning from rdq._field_warnings(filter) w where filter ? 'where' loop
@@ -21209,33 +21137,28 @@ begin
 end
 $$;
 
--- Builds a filter from the separate parameters of older functions; newer keys get no parameter here. Refuses (RD002) a
--- filter that can never match, for example because a class is misspelt.
-create or replace function rdq._filter(
-  queue text,
-  handler text,
-  error_type text,
-  error_class text,
-  dead_reason text,
-  fingerprint text,
-  since timestamptz,
-  until timestamptz
-) returns jsonb
+-- Checks the keys of a filter that describe a failure, and returns error_type and fingerprint in their normal form.
+-- Refuses (RD002) a filter that can never match, for example because a class is misspelt.
+create or replace function rdq._read_failure_keys(filter jsonb) returns jsonb
 language plpgsql stable
 as $$
+declare
+  handler constant text := filter ->> 'handler';
+  error_type constant text := filter ->> 'error_type';
+  dead_reason constant text := filter ->> 'dead_reason';
+  print constant text := rdq._pasted_fingerprint(filter ->> 'fingerprint');
 begin
-  fingerprint := rdq._pasted_fingerprint(fingerprint);
-  perform rdq._check_class('error_class', error_class);
+  perform rdq._check_class('error_class', filter ->> 'error_class');
   if dead_reason is not null and dead_reason collate "C" <> all (rdq._dead_reasons()) then
     raise sqlstate 'RD002' using
       message = format('dead_reason is unknown: %s', left(dead_reason, 60)),
       hint = 'The reasons are ' || array_to_string(rdq._dead_reasons(), ', ') || '.';
   end if;
-  if fingerprint is not null and fingerprint collate "C" !~ '^[0-9a-f]{16}$' and not rdq._is_shortened(fingerprint)
-    and not exists (select from rdq.dead d where d.fingerprint = _filter.fingerprint collate "C")
+  if print is not null and print collate "C" !~ '^[0-9a-f]{16}$' and not rdq._is_shortened(print)
+    and not exists (select from rdq.dead d where d.fingerprint = print collate "C")
   then
     raise sqlstate 'RD002' using
-      message = format('fingerprint is not valid: %s', left(fingerprint, 60)),
+      message = format('fingerprint is not valid: %s', left(print, 60)),
       hint = 'A fingerprint has 16 hexadecimal digits. To look at dead letters, give at least the first 4.';
   end if;
   if handler is not null then
@@ -21246,10 +21169,7 @@ begin
       message = format('error_type has %s characters', length(error_type)),
       hint = 'Give a glob of at most 1000.';
   end if;
-  return jsonb_strip_nulls(jsonb_build_object(
-    'queue', queue, 'handler', handler, 'error_type', rdq._from_chat(error_type), 'error_class', error_class,
-    'dead_reason', dead_reason, 'fingerprint', fingerprint, 'since', since, 'until', until
-  ));
+  return jsonb_strip_nulls(jsonb_build_object('error_type', rdq._from_chat(error_type), 'fingerprint', print));
 end
 $$;
 
@@ -21474,7 +21394,7 @@ end
 $$;
 
 -- Tells whether a caller who may access the queues in patterns may see a run, of any verb, with this run.queues and
--- run.filter. Do not rename it: views call it with their reader's rights, and grants made by hand are for this name.
+-- run.filter. Views call it with their reader's rights.
 create or replace function rdq._may_see_redrive(queues text[], filter jsonb, patterns text[]) returns boolean
 language sql immutable
 -- Yes if the caller has access to all queues, to every queue that the run's creator had, or to the queue of its filter.
@@ -21492,7 +21412,7 @@ begin
   if not found or not rdq._may_see_redrive(run.queues, run.filter, rdq._queue_patterns(capability)) then
     raise sqlstate 'RD003' using
       message = format('%s %s does not exist', coalesce(verb, 'run'), coalesce(run_id::text, 'null')),
-      hint = format('To list the %1$ss: select * from rdq.%1$ss;', coalesce(verb, 'run'));
+      hint = 'To list the runs: select * from rdq.runs;';
   end if;
   return run;
 end
@@ -23658,15 +23578,7 @@ $$;
 -- folding changes only what an answer costs: a row for each hour and cause, however many tasks died.
 
 create or replace function rdq.dead_letter_trends(
-  queue text default null,
-  handler text default null,
-  error_type text default null,
-  error_class text default null,
-  dead_reason text default null,
-  fingerprint text default null,
-  since timestamptz default null,
-  until timestamptz default null,
-  fingerprints text[] default null,
+  filter jsonb default '{}',
   bucket interval default '1 hour',
   group_by text default 'fingerprint',
   max_rows integer default 100
@@ -23690,11 +23602,12 @@ set jit = off
 set plan_cache_mode = force_custom_plan
 as $$
   select
-    rdq._check_count('max_rows', max_rows), rdq._check_fingerprints(rdq._pasted_fingerprints(fingerprints) collate "C"),
-    rdq._check_choice('group_by', group_by, '{fingerprint,queue,code_version}');
+    rdq._check_count('max_rows', max_rows), rdq._check_choice('group_by', group_by, '{fingerprint,queue,code_version}');
 
   with span as materialized (
-    select s.* from rdq._trend_buckets(since, until, bucket) s
+    select f.checked, s.*
+    from rdq._trend_filter(filter) f (checked)
+    cross join lateral rdq._trend_buckets(rdq._bound(f.checked, 'since'), rdq._bound(f.checked, 'until'), bucket) s
   ),
   point as (
     select
@@ -23707,10 +23620,7 @@ as $$
       min(c.handler) filter (where group_by collate "C" = 'fingerprint') as handler,
       min(c.error_type) filter (where group_by collate "C" = 'fingerprint') as error_type
     from span s
-    cross join lateral rdq._death_counts(
-      rdq._redrivable(rdq._visible(rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, null, null))),
-      rdq._pasted_fingerprints(fingerprints) collate "C", s.since_at, s.since_at + s.buckets * bucket
-    ) c
+    cross join lateral rdq._death_counts(s.checked, s.since_at, s.since_at + s.buckets * bucket) c
     group by 1, 2
   ),
   line as (
@@ -23735,16 +23645,14 @@ as $$
   order by l.growing desc, l.total desc, l.name;
 $$;
 
-comment on function rdq.dead_letter_trends(
-  text, text, text, text, text, text, timestamptz, timestamptz, text[], interval, text, integer
-) is
+comment on function rdq.dead_letter_trends(jsonb, interval, text, integer) is
 'Counts deaths over time, with a row for each cause, queue or code version. Deaths count for 90 days, even if their dead
-letters are redriven or purged; a task that died twice counts twice. Growing rows come first, then the largest. The
-filter is that of `rdq.dead_letters`. A cancel is no failure, so it counts only if `dead_reason` is `CANCELLED`.
+letters are redriven or purged; a task that died twice counts twice. Growing rows come first, then the largest. A
+cancel is no failure, so it counts only if `dead_reason` is `CANCELLED`.
 
-- `since` and `until` are widened to whole buckets, of which there may be 1,000. The defaults are those of
-  `rdq.dlq_timeline`.
-- `fingerprints`: only these causes, each with all 16 digits
+- `filter`: that of `rdq.dlq_list`, with the keys `queue`, `handler`, `error_type`, `error_class`, `dead_reason`,
+  `fingerprint`, `fingerprints`, `cause`, `since` and `until`. The times are widened to whole buckets, of which there
+  may be 1,000, and their defaults are those of `rdq.dlq_timeline`.
 - `bucket`: 1, 2, 3, 4, 6, 8 or 12 hours, or 1 day
 - `group_by`: `fingerprint`, `queue` or `code_version`. Its value is the `name` of a row.
 
@@ -23753,6 +23661,24 @@ filter is that of `rdq.dead_letters`. A cancel is no failure, so it counts only 
 and not all of these were redriven or purged, and `cut` if there are more rows than `max_rows`.
 
 Errors: RD001, RD002, RD003, RD007.';
+
+-- Reads the filter of a trend. Refuses (RD002) a key that the rows of rdq.death_count cannot be tested for.
+create or replace function rdq._trend_filter(filter jsonb) returns jsonb
+language plpgsql stable
+as $$
+declare
+  counted constant text[] :=
+    '{queue,handler,error_type,error_class,dead_reason,fingerprint,fingerprints,cause,since,until}';
+  checked constant jsonb := rdq._visible_filter(filter);
+begin
+  if checked - counted <> '{}' then
+    raise sqlstate 'RD002' using
+      message = 'deaths are not counted by ' || (select min(k.key) from jsonb_object_keys(checked - counted) k (key)),
+      hint = 'Leave it out, or call rdq.dlq_timeline, which counts the letters that are still dead.';
+  end if;
+  return rdq._redrivable(checked);
+end
+$$;
 
 -- Returns when the first bucket of a time range starts, and the number of buckets. Refuses (RD002) a bucket shorter
 -- than an hour, and more than 1,000 buckets.
@@ -23813,7 +23739,7 @@ end
 $$;
 
 -- Returns the rows of rdq.death_count in a time range that match a filter, in the queues that the caller may see.
-create or replace function rdq._death_counts(filter jsonb, fingerprints text[], since_at timestamptz, before_at timestamptz)
+create or replace function rdq._death_counts(filter jsonb, since_at timestamptz, before_at timestamptz)
 returns setof rdq.death_count
 language plpgsql stable
 set enable_seqscan = off
@@ -23826,7 +23752,7 @@ as $$
 declare
   queues constant text[] :=
     coalesce(rdq._queues_within(filter, rdq._queue_patterns('viewer')), array(select q.queue from rdq.queue q));
-  cause constant text := filter ->> 'fingerprint';
+  cause constant text := rdq._only_fingerprint(filter);
 begin
   return query
   select c.*
@@ -23843,7 +23769,7 @@ begin
     select c.* from rdq.death_count c where cause is null and c.queue = q.queue and not c.folded and c.last_at >= since_at
     offset 0
   ) c
-  where c.last_at < before_at and (fingerprints is null or c.fingerprint = any (fingerprints))
+  where c.last_at < before_at
     and rdq._cause_matches(filter, c.queue, c.handler, c.error_type, c.error_class, c.reason, c.fingerprint);
 end
 $$;
@@ -24789,7 +24715,7 @@ begin
       bool_or(r.is_sample) as estimated, array_agg(distinct r.queue) as queues, min(r.first_failed_at) as first_at,
       max(r.failed_at) as last_at, min(r.due_at) as next_at, array_agg(r.task_id) as ids, array_agg(r.message) as texts,
       array_agg(r.lane) as names, array_agg(r.held_by) as holds, array_agg(r.weight) as weights
-    from (select r.* from rdq._retrying(rdq._retry_filter(filter, 'viewer')) r order by r.failed_at desc, r.task_id desc) r
+    from (select r.* from rdq._retrying(rdq._retry_filter(filter)) r order by r.failed_at desc, r.task_id desc) r
     group by r.fingerprint
     order by size desc, r.fingerprint
     limit max_rows
@@ -24865,7 +24791,7 @@ begin
     b.spent, b.attempt_limit, b.limit_reason, r.due_at, r.held_by, r.is_sample, rdq._page(r.due_at, r.task_id)
   from (
     select r.*
-    from rdq._retrying(rdq._retry_filter(filter, 'viewer')) r
+    from rdq._retrying(rdq._retry_filter(filter)) r
     where after is null or (r.due_at, r.task_id) > (last_row.at, last_row.task_id)
     order by r.due_at, r.task_id
     limit max_rows
@@ -24951,16 +24877,16 @@ as $$
   where a.life = _last_failure.life and a.outcome <> 'SUCCEEDED'
 $$;
 
--- Reads a filter over retrying tasks. Refuses (RD001, RD002, RD007) one that is not valid, or names a queue in which the
--- caller lacks the capability.
-create or replace function rdq._retry_filter(filter jsonb, capability text) returns jsonb
+-- Reads a filter over retrying tasks. Refuses (RD001, RD002, RD007) one that is not valid, or names a queue that the
+-- caller may not see.
+create or replace function rdq._retry_filter(filter jsonb) returns jsonb
 language plpgsql stable
 as $$
 begin
   perform rdq._check_keys('filter', filter, array(select k.key from rdq._filter_keys() k where k.of_retrying));
   filter := rdq._read_filter(filter);
   if filter ? 'queue' then
-    perform rdq._require(capability, filter ->> 'queue'), rdq._queue(filter ->> 'queue');
+    perform rdq._require('viewer', filter ->> 'queue'), rdq._queue(filter ->> 'queue');
   end if;
   return filter;
 end
@@ -31901,7 +31827,7 @@ as $$
 declare
   undecided constant bigint := run.done - run.died - run.cancelled;
 begin
-  -- No doubt after a success. Nor if a run without slow start or trial has sent fewer than ten tasks: so few strangers
+  -- No doubt after a success. Nor if a run without slow start has sent fewer than ten tasks: so few strangers
   -- cannot be told from the everyday failures of a source.
   if run.verb <> 'redrive' or run.succeeded > 0 or (run.window_first is null and run.done < 10)
     or not exists (select from rdq.source s where s.strangers > 0)
@@ -32241,7 +32167,7 @@ begin
       select g.id from unnest(task_ids) g (id) where (select d.reason = 'BEHIND' and d.blocks from rdq.dead d where d.task_id = g.id)
     );
     run := rdq._unedited(run);
-  elsif state = 'dead' and run.run_id is not null and (run.is_listed or run.edit is not null or run.filter ? 'where') then
+  elsif state = 'dead' and (run.is_listed or run.edit is not null or run.filter ? 'where') then
     movable := rdq._unreverted(task_ids, run.began_at);
   end if;
   case
@@ -32275,7 +32201,7 @@ begin
         case when state <> 'succeeded' then run.began_at end,
         -- Stop after half of statement_timeout. The tasks that are left get the fate 'locked', so a later step takes
         -- them.
-        until => case when run.run_id is not null or not run.is_listed then statement_timestamp() + rdq._statement_timeout() / 2 end
+        until => statement_timestamp() + rdq._statement_timeout() / 2
       ) p;
   end case;
   perform rdq._archive(restored, 'infinity') where cardinality(restored) > coalesce(cardinality(moved), 0);
@@ -32355,15 +32281,9 @@ begin
     overrules_until => rdq._overrules_until(run)
   ) r;
   perform rdq._apply_edits(run, moved) where run.edit is not null and moved is not null;
-  perform rdq._clear_checkpoints(run, moved) where rdq._clears_checkpoints(run);
+  perform rdq._clear_checkpoints(run, moved) where run.clear_checkpoint;
 end
 $$;
-
--- Returns run.clear_checkpoint, which is true or null. A call of 0.7.0 that has waited for the upgrade passes a row
--- that it has built without this column. PL/pgSQL would fail to read it there, but in an array the row gains a null.
-create or replace function rdq._clears_checkpoints(run rdq.run) returns boolean
-language sql immutable
-return ((array[run])[1]).clear_checkpoint;
 
 -- Returns a copy of a run without its edit, its target and its cut-off time (began_at). It is used for parked letters,
 -- and for letters that the run sends a second time: both go as they are, whenever they died.
@@ -32401,7 +32321,6 @@ begin
   insert into rdq.redriven (task_id, life, redrive_id, sent_at, route)
   select d.task_id, d.life, run.run_id, moment, jsonb_build_object('seconds_left', extract(epoch from d.due_at - moment))
   from unnest(locked) d
-  where run.run_id is not null
   on conflict do nothing;
   return query select d.task_id, d.queue from unnest(locked) d;
 end
@@ -32417,7 +32336,7 @@ as $$
     filter => jsonb_set(entry -> 'filter', '{task_ids}', jsonb_agg(t.task_id), create_if_missing => false),
     before => nullif(entry -> 'before', 'null'), after => nullif(entry -> 'after', 'null')
   )
-  from (select t.task_id, coalesce(t.queue, entry ->> 'queue') collate "C" as queue from unnest(task_ids, queues) t (task_id, queue)) t
+  from (select t.task_id, t.queue collate "C" as queue from unnest(task_ids, queues) t (task_id, queue)) t
   group by t.queue
   order by t.queue
 $$;
@@ -32448,19 +32367,179 @@ begin
 end
 $$;
 
+-- Spare: no purge or archive by filter takes a letter that an unfinished redrive has yet to send.
+--
+-- A slow start leaves most of its letters dead for a while, so "redrive these, then purge the rest" would otherwise
+-- delete them. Such letters count as 'redriving': in left_out if the redrive was there first, and else in skipped_why.
+-- Whoever names a letter by its id means that letter, and gets it. Recovery's runs protect nothing, because a purge or
+-- an archive is how a person ends a task's recovery.
+--
+-- A step cannot see a redrive whose start is not committed, or is newer than its snapshot. So a start marks the rows of
+-- its queues in rdq.queue, and a step that finds a mark takes nothing. Neither waits for the other's transaction. A
+-- step that was under way before the mark has come first, and the redrive skips what it has taken.
+
+-- Tells whether a run leaves letters to redrives.
+create or replace function rdq._spares(run rdq.run) returns boolean
+language sql immutable
+return run.verb in ('purge', 'archive') and not run.is_listed and not run.filter ? 'task_ids';
+
+-- Returns the ids of the unfinished redrives to which a run leaves their letters.
+create or replace function rdq._spared_redrives(run rdq.run) returns uuid[]
+language plpgsql stable
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  queue constant text := run.filter ->> 'queue';
+begin
+  -- Reads the index run_open.
+  return array(
+    select r.run_id
+    from rdq.run r
+    where rdq._spares(run) and r.settled_at is null and r.finished_at is null
+      and r.verb = 'redrive' and not r.is_recovery
+      and (coalesce(r.filter ->> 'queue' = queue, true) or r.to_queue = queue)
+  );
+end
+$$;
+
+-- Returns the letters that some unfinished redrives have yet to send, some perhaps twice.
+create or replace function rdq._yet_to_send(redrive_ids uuid[]) returns setof uuid
+language plpgsql stable
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  redrive rdq.run;
+  own uuid[];
+begin
+  for redrive in select r.* from unnest(redrive_ids) g (id) join rdq.run r on r.run_id = g.id loop
+    own := array(
+      -- Reads the index batch_pending. A retrying task that has died meanwhile is not sent.
+      select p.task_id from rdq._pending(redrive.run_id) p where p.state <> 'retrying'
+      union all
+      -- A slow start sends these again when it is resumed (_next_round()). Reads the index dead_by_redrive.
+      select d.task_id from rdq.dead d
+      where redrive.window_growth is not null and d.redrive_id = redrive.run_id and d.reason <> 'CANCELLED'
+    );
+    return query select unnest(own);
+    continue when not rdq._takes_parked(redrive) or not exists (select from rdq.queue q where rdq._waits_for_dead(q));
+    -- The letters that are parked behind those will join the redrive (parked.sql). Reads the index dead_blocking.
+    return query
+    select x.task_id
+    from (
+      select h.lane_id, min(h.seq) as seq
+      from rdq.dead h
+      where h.blocks and (h.task_id in (select unnest(own))) is true
+      group by h.lane_id
+    ) h
+    cross join lateral (
+      select x.task_id, x.reason from rdq.dead x where x.lane_id = h.lane_id and x.blocks and x.seq > h.seq offset 0
+    ) x
+    where x.reason = 'BEHIND';
+  end loop;
+end
+$$;
+
+-- Takes out of a run's pending batches what redrives have yet to send, with the fate 'redriving'.
+create or replace function rdq._spare(run rdq.run) returns rdq.run
+language plpgsql
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  unknown uuid[];
+  part record;
+begin
+  -- The ids of both runs are compared only once, since each may have a million. An empty batch whose batch_id is the id
+  -- of the redrive records that.
+  with noted as (
+    insert into rdq.batch (run_id, batch_id, place, state, fate, size, task_ids)
+    select run.run_id, g.id, 0, 'dead', 'redriving', 0, '{}' from unnest(rdq._spared_redrives(run)) g (id)
+    on conflict do nothing
+    returning batch.batch_id
+  )
+  select array_agg(n.batch_id) into unknown from noted n;
+  if unknown is null then
+    return run;
+  end if;
+  -- Reads the index batch_pending. The subquery with "in" is hashed, once for all batches.
+  for part in
+    select b.batch_id, b.place, b.state, b.waits_for, s.kept, s.spared
+    from rdq.batch b
+    cross join lateral (
+      select
+        array_agg(t.id) filter (where not t.is_spared) as kept, array_agg(t.id) filter (where t.is_spared) as spared
+      from (
+        select t.id, t.id in (select rdq._yet_to_send(unknown)) as is_spared from unnest(b.task_ids) t (id) offset 0
+      ) t
+    ) s
+    where b.run_id = run.run_id and b.fate is null and s.spared is not null
+  loop
+    delete from rdq.batch b where b.run_id = run.run_id and b.batch_id = part.batch_id;
+    perform rdq._add_batch(run.run_id, part.place, part.state, part.kept, null, part.waits_for);
+    run := rdq._with_fate(run, part.state, 'redriving', part.spared);
+  end loop;
+  return run;
+end
+$$;
+
+-- Marks the rows of the queues whose letters a new redrive has selected, for _may_miss_redrive().
+create or replace function rdq._mark_redrive(queues text[]) returns void
+language plpgsql
+as $$
+begin
+  -- The lock, which any number of starts can share, shows until this transaction ends.
+  perform rdq._hold_queue_row(q.queue) from unnest(queues) q (queue);
+  -- The update changes nothing, and shows afterwards, to older snapshots. A row that somebody else is updating gets
+  -- that mark from them.
+  begin
+    update rdq.queue q
+    set paused_at = q.paused_at
+    where q.queue = any (array(
+      select l.queue from rdq.queue l where l.queue = any (queues collate "C") for no key update skip locked
+    ));
+  exception when serialization_failure then
+    null;
+  end;
+end
+$$;
+
+-- Tells whether one of a run's queues may have a redrive that this transaction cannot see. It keeps no lock.
+create or replace function rdq._may_miss_redrive(run rdq.run) returns boolean
+language plpgsql
+as $$
+declare
+  queues constant text[] := rdq._queues_within(run.filter, run.queues);
+begin
+  perform from rdq.queue q where queues is null or q.queue = any (queues) for update nowait;
+  -- Only a rollback releases the rows.
+  raise sqlstate 'P0002';
+exception
+  when no_data_found then
+    return false;
+  when lock_not_available or serialization_failure then
+    return true;
+end
+$$;
+
 -- Selection: which tasks a verb is applied to. It is a filter, or a list of ids, in some of these states:
 --
 --   waiting   due, and has not failed in this life      dead        a dead letter
 --   retrying  due after a failure                       archived    a dead letter that was put aside
 --   running   held by a worker                          succeeded   can be selected only by its id
 --
--- Previews, runs and the released calls that act at once all read it with _choose(). A task of a queue in which the caller is
--- no operator is never selected, and its id counts as unknown.
+-- Previews and runs read it with _choose(). A task of a queue in which the caller is no operator is never selected, and
+-- its id counts as unknown.
 
 -- Evaluates the selection of a run. Returns a row for each state of the selected tasks, with their number, their
--- numbers by queue, and their ids, oldest first; "most" limits the ids. Further rows count the tasks that are left out,
--- with the reason in left_out.
-create or replace function rdq._choose(run rdq.run, task_ids uuid[], most bigint default null)
+-- numbers by queue, and their ids, oldest first; the ids of a filter only if with_ids. Further rows count the tasks that
+-- are left out, with the reason in left_out.
+create or replace function rdq._choose(run rdq.run, task_ids uuid[], with_ids boolean default true)
 returns table (state text, left_out text, tasks bigint, queues jsonb, ids uuid[])
 language plpgsql stable
 set enable_nestloop = on
@@ -32480,7 +32559,7 @@ begin
   kind as materialized (
     select
       c.state, c.left_out, count(*) as tasks, array_agg(c.queue) filter (where not criteria ? 'queue') as queues,
-      array_agg(c.task_id order by c.at, c.seq, c.task_id) filter (where most is null or listed is not null) as ids
+      array_agg(c.task_id order by c.at, c.seq, c.task_id) filter (where with_ids or listed is not null) as ids
     from (
       select c.task_id, c.queue, c.state, c.left_out, c.at, 0::bigint as seq from chosen c where not keeps_order
       union all
@@ -32499,12 +32578,7 @@ begin
       (select jsonb_object_agg(q.queue, q.tasks) from (select q.queue, count(*) as tasks from unnest(k.queues) q (queue) group by 1) q),
       jsonb_build_object(coalesce(criteria ->> 'queue', ''), k.tasks)
     ),
-    case
-      when k.left_out is not null then null
-      when k.ids is not null then k.ids[:coalesce(most, k.tasks)]
-      -- Only the oldest few ids are wanted, so a second query reads them from an index, instead of sorting all.
-      else array(select c.task_id from chosen c where c.state = k.state and c.left_out is null order by c.at, c.task_id limit most)
-    end
+    case when k.left_out is null then k.ids end
   from kind k
   union all
   select null, case when t.queue is null then 'unknown' when t.state = any (run.states) then 'unmatched' else t.state end, count(*), null, null
@@ -32536,6 +32610,7 @@ as $$
   select
     d.task_id, d.queue, case when d.archived_at is null then 'dead' else 'archived' end, d.dead_at, d.lane_id, case when d.blocks then d.seq end,
     case
+      when rdq._spares(run) and d.task_id in (select rdq._yet_to_send(rdq._spared_redrives(run))) then 'redriving'
       when run.verb = 'archive' and d.blocks then 'blocking'
       -- An operator who names a lane wants it to continue where it has stopped. So letters that the lane has passed are
       -- left out, instead of making the whole call fail.
@@ -33895,7 +33970,7 @@ begin
   -- Only dead letters can be edited or moved, so a run that changes its tasks leaves out the retrying ones: retried
   -- without the change, they would only fail again.
   if num_nonnulls(run.edit, run.to_queue, run.to_handler, run.to_handler_version) > 0
-    or rdq._clears_checkpoints(run)
+    or run.clear_checkpoint
   then
     run.states := array_remove(run.states, 'retrying');
   end if;
@@ -34397,7 +34472,7 @@ as $$
   where r.settled_at is null and r.finished_at is null and not r.is_recovery
     -- Ignore a plain slow start that has halted. It has only shown that the outage was not over, so recovery may take
     -- its tasks.
-    and not (r.state = 'HALTED' and r.window_growth is not null and r.halt_at = 0.5
+    and not (r.state = 'HALTED' and r.window_growth is not null
       and num_nonnulls(r.edit, r.to_queue, r.to_handler, r.to_handler_version, r.clear_checkpoint) = 0)
     and coalesce(r.filter ->> 'queue' = queue collate "C", rdq._permitted(queue, r.queues))
 $$;
@@ -34989,7 +35064,7 @@ declare
   moment constant timestamptz := clock_timestamp();
   run rdq.run := jsonb_populate_record(null::rdq.run, '{
     "state": "RUNNING", "is_listed": false, "matched": 0, "left_out": {}, "done": 0, "skipped_why": {}, "succeeded": 0, "died": 0,
-    "cancelled": 0, "reverted": 0, "out_of_order": false, "is_open": true, "in_order": false, "halt_at": 0.5, "halt_min": 20,
+    "cancelled": 0, "reverted": 0, "out_of_order": false, "is_open": true, "in_order": false, "halt_min": 20,
     "halts_early": false, "round_began_at": "-infinity", "round_sent": 0, "round_succeeded": 0, "round_died": 0, "round_cancelled": 0,
     "backlog": 0, "max_backlog": 0, "is_recovery": false}');
 begin
@@ -35124,14 +35199,21 @@ begin
 end
 $$;
 
+-- Returns the queues of the selected tasks. counts has the rows of _choose() as a JSON array.
+create or replace function rdq._selected_queues(counts jsonb) returns text[]
+language sql stable
+return array(
+  select distinct jsonb_object_keys(c.queues)
+  from jsonb_to_recordset(counts) c (left_out text, queues jsonb)
+  where c.left_out is null
+);
+
 -- Sets run.matched and run.left_out from counts, which has the rows of _choose() as a JSON array.
 create or replace function rdq._with_counts(run rdq.run, counts jsonb) returns rdq.run
 language plpgsql stable
 as $$
 declare
-  queues constant text[] := array(
-    select distinct jsonb_object_keys(c.queues) from jsonb_to_recordset(counts) c (left_out text, queues jsonb) where c.left_out is null
-  );
+  queues constant text[] := rdq._selected_queues(counts);
 begin
   select coalesce(sum(c.tasks) filter (where c.left_out is null), 0), coalesce(jsonb_object_agg(c.left_out, c.tasks) filter (where c.left_out is not null), '{}')
   into run.matched, run.left_out
@@ -35171,10 +35253,16 @@ create or replace function rdq._check_no_newer(run rdq.run, task_ids uuid[], see
 language plpgsql stable
 as $$
 declare
+  unsparing rdq.run := run;
   other record;
   news text;
 begin
-  for other in select o.* from rdq._rivals(run, task_ids, (select array_agg(p.task_id) from rdq._pending(run.run_id) p), seen_at) o loop
+  -- The preview has shown the letters of a later redrive too, so they count here, as they would if they were listed.
+  unsparing.is_listed := run.is_listed or rdq._spares(run);
+  for other in
+    select o.*
+    from rdq._rivals(unsparing, task_ids, (select array_agg(p.task_id) from rdq._pending(run.run_id) p), seen_at) o
+  loop
     raise sqlstate 'RD004' using
       column = 'seen_at',
       message = format('since you looked, %s has started a %s that takes %s of these %s; nothing was changed',
@@ -35546,7 +35634,7 @@ language plpgsql stable
 -- Runs with the planner settings of _edit_warnings().
 as $$
 begin
-  if rdq._clears_checkpoints(run) then
+  if run.clear_checkpoint then
     return '{}';
   elsif not rdq._outdates_checkpoints(run) then
     return array(
@@ -35708,7 +35796,7 @@ comment on function rdq.preview_run(text, jsonb, jsonb, uuid[], jsonb[], jsonb[]
 
 - `matched`: how many tasks it would take; `states` counts them by state
 - `groups`: their hundred largest causes, each with its most frequent messages and lanes. For dead letters that a filter selects the
-  counts are exact; otherwise they are estimated from 2,000 tasks.
+  counts are exact, unless some are left out as `redriving`; otherwise they are estimated from 2,000 tasks.
 - `warnings`: about tasks that are left out, that would probably die again, that have succeeded late, or that another run
   is about to take. Beyond 10,000 tasks, those about deadlines, dedupe keys, late successes and brokers
   are estimated from a sample of that size.
@@ -35728,11 +35816,12 @@ set plan_cache_mode = force_custom_plan
 as $$
 declare
   criteria constant jsonb := rdq._criteria(run);
+  spared constant uuid[] := rdq._spared_redrives(run);
   -- If true, the dead letters are counted by _preview(), which groups them by cause anyway, and not again by _choose().
   -- That count would be wrong if the verb leaves some matches out, or if recovery is trying some, which are then not in
   -- rdq.dead.
   by_groups constant boolean := task_ids is null and 'dead' = any (run.states) and run.verb not in ('archive', 'cancel')
-    and not (run.verb = 'redrive' and criteria ? 'lane')
+    and not (run.verb = 'redrive' and criteria ? 'lane') and spared = '{}'
     and not exists (select from rdq._letters_out(null) d where rdq._matches(d, criteria, run.queues));
   others rdq.run := run;
   counts jsonb;
@@ -35745,14 +35834,14 @@ begin
   perform rdq._analyze_flooded();
   others.states := array_remove(run.states, case when by_groups then 'dead' end);
   with part as materialized (
-    select c.* from rdq._choose(others, task_ids, case when others.states = '{dead}' then 0 end) c where others.states <> '{}'
+    select c.* from rdq._choose(others, task_ids, with_ids => others.states <> '{dead}') c where others.states <> '{}'
   )
   select coalesce(jsonb_agg(c), '[]'), array(select unnest(p.ids) from part p where p.state <> 'dead' or run.verb = 'cancel'),
     array(select unnest(p.ids) from part p where p.state = 'retrying')
   into counts, chosen, retrying
   from (select p.state, p.left_out, p.tasks, p.queues from part p) c;
   if by_groups or task_ids is null and run.verb <> 'cancel' and 'dead' = any (run.states)
-    and not counts @? '$[*] ? (@.state != "dead")'
+    and not counts @? '$[*] ? (@.state != "dead" || @.left_out == "redriving")'
   then
     select p.groups, p.counts into groups, classes from rdq._preview(criteria, run.queues) p;
     counts := counts || (
@@ -35778,7 +35867,14 @@ begin
   if groups is null or states - 'dead' <> '{}' then
     groups := rdq._sampled_groups(run, task_ids, chosen);
   end if;
-  warnings := rdq._rival_warnings(run, task_ids, chosen) || case run.verb
+  warnings := array(
+    select format(rdq._inflected(
+      '%s more {is|are} left out, because an unfinished redrive has yet to send {it|them}; '
+      'to take {it|them} too, cancel that redrive, or give {its id|their ids}', r.letters
+    ), r.letters)
+    from (select (left_out ->> 'redriving')::bigint) r (letters)
+    where r.letters > 0
+  ) || rdq._rival_warnings(run, task_ids, chosen) || case run.verb
     when 'redrive' then rdq._broker_warnings(run, task_ids) || rdq._task_warnings(run, task_ids, classes, retrying)
       || rdq._edit_warnings(run, task_ids)
       || case when states ? 'retrying' then rdq._retry_warnings(retrying) end || array(
@@ -35792,6 +35888,7 @@ begin
       select format('a strict lane waits for %s of them, and will go on without %s', count(*), rdq._inflected('{it|them}', count(*)))
       from rdq._letters_of(run, criteria, task_ids) d
       where exists (select from rdq.queue q where rdq._waits_for_dead(q) and q.queue = coalesce(criteria ->> 'queue', q.queue)) and d.blocks
+        and d.task_id not in (select rdq._yet_to_send(spared))
       having count(*) > 0
     )
   end || array(select w.warning from rdq._field_warnings(run.filter) w)
@@ -35851,7 +35948,11 @@ $$;
 create or replace function rdq._rival_warnings(run rdq.run, task_ids uuid[], chosen uuid[]) returns text[]
 language sql stable
 return array(
-  select format('%s also belong to %s %s, which has not finished: each is taken once, by whichever comes first', o.shared, o.verb, o.run_id)
+  select format('%s also belong to %s %s, which has not finished: %s', o.shared, o.verb, o.run_id, case
+    when run.verb = 'redrive' and (select rdq._spares(r) from rdq.run r where r.run_id = o.run_id)
+      then 'it will leave them to this redrive'
+    else 'each is taken once, by whichever comes first'
+  end)
   from rdq._rivals(run, task_ids, chosen, '-infinity') o
 );
 
@@ -35862,6 +35963,7 @@ return array(
 --   state     the state in which its tasks were selected, such as 'dead'. 'parked' and 'again' mark tasks that were
 --             added later (parked.sql, and _next_round() in window.sql)
 --   fate      'done', or why its tasks were skipped. While it is null, the batch is pending
+--             (spare.sql also keeps an empty batch for each redrive that a purge or an archive has heeded)
 --   put off   still pending, but set aside until its lane or queue can take tasks; waits_for has the reason
 --
 -- The start of a run stores the ids of all selected tasks. A step deletes the first pending batches, and writes their
@@ -36037,8 +36139,8 @@ $$;
 -- Record: what the audit and listeners are told of a run.
 --
 -- The start of a run, each control and each halt are audited, as start_VERB, pause_VERB, halt_VERB and so on. Each
--- batch of tasks is audited too, except redriven dead letters, whose own histories show the redrive. Programs read
--- these rows, so they keep the names and keys that they were released with.
+-- batch of tasks is audited too, except redriven dead letters, whose own histories show the redrive. The audit is
+-- never rewritten, so its actions and keys keep their names, such as redrive_where for the start of a redrive.
 
 -- Audits the start of a run, and returns the queues of its tasks. counts are the rows of _choose().
 create or replace function rdq._audit_start(run rdq.run, counts jsonb) returns text[]
@@ -36073,7 +36175,7 @@ begin
       )),
       after => case run.verb when 'redrive' then jsonb_strip_nulls(jsonb_build_object(
         'to_queue', run.to_queue, 'to_handler', run.to_handler, 'to_handler_version', run.to_handler_version,
-        'out_of_order', nullif(run.out_of_order, false), 'clear_checkpoint', rdq._clears_checkpoints(run)
+        'out_of_order', nullif(run.out_of_order, false), 'clear_checkpoint', run.clear_checkpoint
       )) end
     );
   end loop;
@@ -36183,16 +36285,13 @@ $$;
 --
 --                 first   growth   is open                          halts (judge.sql)
 --   slow start    10      1        never                            when half of the tried tasks are failing or dead
---   a trial       any     none     once the first have succeeded    when one of the first dies, or with halts_early fails
 --   no guard                       from the start                   when half have died, or nine in ten are failing
 --
 -- Slow start earns its speed, as a connection does in TCP: an unfixed bug meets ten tasks, and a good fix doubles the
--- speed with every round trip. In a broker's source a success takes minutes, so each allows ten more. Only the older
--- functions in sql/compat ask for a trial.
+-- speed with every round trip. In a broker's source a success takes minutes, so each allows ten more.
 --
--- A task that snoozes has proved nothing, and may still fail, so a trial waits for it. A slow start sends another task
--- in its place, or ten long snoozes would hold up all the rest. _places_of_snoozes() limits these replacements, in case
--- the tasks fail after their snoozes.
+-- A task that snoozes has proved nothing. A slow start sends another task in its place, or ten long snoozes would hold
+-- up all the rest. _places_of_snoozes() limits these replacements, in case the tasks fail after their snoozes.
 --
 -- A resume begins a new round: the window shrinks to its first size, and the counts round_* of rdq.run restart at zero.
 -- A slow start then sends a new sample of first tasks, then the rest, and last the tasks that were failing or dead, so
@@ -36207,11 +36306,9 @@ create or replace function rdq._with_slow_start(run rdq.run) returns rdq.run
 language plpgsql immutable
 as $$
 begin
-  run.window_name := 'slow start';
   run.window_first := 10;
   run.window_growth := 1;
   run.is_open := false;
-  run.halt_at := 0.5;
   run.halt_min := 10;
   return run;
 end
@@ -36240,15 +36337,10 @@ create or replace function rdq._undecided(run rdq.run) returns bigint
 language sql immutable
 return case run.verb when 'redrive' then run.done - run.succeeded - run.died - run.cancelled else 0 end;
 
--- Tells whether a run is in a trial: it sends no more until all its first tasks have succeeded.
-create or replace function rdq._is_on_trial(run rdq.run) returns boolean
-language sql immutable
-return not run.is_open and run.window_growth is null;
-
 -- Returns how many tasks a run may have out (sent, and not succeeded), or null if there is no limit.
 create or replace function rdq._window_size(run rdq.run) returns bigint
 language sql immutable
-return case when not run.is_open then run.window_first + coalesce(run.window_growth, 0) * run.round_succeeded end;
+return run.window_first + run.window_growth * run.round_succeeded;
 
 -- Returns how many extra tasks a slow start may send, in place of tasks of this round that wait for the end of a
 -- snooze.
@@ -36264,7 +36356,7 @@ declare
   most_out constant integer := 100;
   moment constant timestamptz := clock_timestamp();
 begin
-  if run.window_growth is null or (rdq._window_size(run) < most_out) is not true then
+  if (rdq._window_size(run) < most_out) is not true then
     return 0;
   end if;
   -- Reads the index redriven_undecided. Tasks of earlier rounds take no place in the current window, so their snoozes
@@ -36289,12 +36381,11 @@ language plpgsql
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
-  first_left constant bigint := run.round_first - run.round_sent;
 begin
   -- The first tasks of a round are all sent in one step, however slow the pace, so that they can be judged together.
   -- The pace still spaces their due times.
-  if not run.is_open and not run.in_order and (run.round_sent = 0 or rdq._is_on_trial(run)) then
-    tasks := greatest(first_left, 0);
+  if not run.is_open and not run.in_order and run.round_sent = 0 then
+    tasks := run.window_first;
     limit_by := 'window';
     return;
   end if;
@@ -36316,22 +36407,6 @@ begin
 end
 $$;
 
--- Ends a trial, by setting is_open, once all its tasks have ended without a halt and one has succeeded, or if it has
--- nothing left to try.
-create or replace function rdq._opened_if_proven(run rdq.run) returns rdq.run
-language plpgsql stable
-as $$
-begin
-  if run.state = 'RUNNING' and rdq._is_on_trial(run) then
-    run.is_open := case
-      when rdq._has_pending(run.run_id) then rdq._undecided(run) = 0 and run.round_succeeded > 0 and run.round_sent >= run.round_first
-      else rdq._undecided(run) = 0 or run.round_sent = 0
-    end;
-  end if;
-  return run;
-end
-$$;
-
 -- Starts a round of a run: resets the counts round_* and max_backlog, and so the window. Unless the run keeps an order
 -- or has no window, it moves the sample of _first_tasks() to the front of the pending batches.
 create or replace function rdq._begin_round(run rdq.run) returns rdq.run
@@ -36339,7 +36414,6 @@ language plpgsql
 as $$
 declare
   first record;
-  chosen integer := 0;
 begin
   run.round_sent := 0;
   run.round_succeeded := 0;
@@ -36348,11 +36422,7 @@ begin
   run.max_backlog := coalesce(run.window_first, 0);
   for first in select f.* from rdq._first_tasks(run) f where not run.is_open and not run.in_order loop
     perform rdq._move_to_front(run.run_id, first.state, first.task_ids);
-    chosen := chosen + cardinality(first.task_ids);
   end loop;
-  -- A trial waits for each of its tasks, so it has only those that _first_tasks() found able to start, even if they are
-  -- fewer than window_first.
-  run.round_first := case when rdq._is_on_trial(run) and chosen > 0 then chosen else run.window_first end;
   return run;
 end
 $$;
@@ -36366,14 +36436,12 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  is_trial constant boolean := rdq._is_on_trial(run);
-  -- A slow start chooses from a sample of about 2,000 pending tasks, one in every "stride". A trial looks at all.
-  stride constant bigint := case when is_trial then 1 else greatest((run.matched - run.done) / 2000, 1) end;
+  -- It chooses from a sample of about 2,000 pending tasks, one in every "stride".
+  stride constant bigint := greatest((run.matched - run.done) / 2000, 1);
 begin
-  -- A stratified sample. For a slow start, each cause gets a share in proportion to the square root of its size, and so
-  -- does each lane within a cause. So a small cause is tried, but many causes of one letter do not crowd out a large
-  -- one. Within a lane, the tasks come in turn from each decile of age. In a trial one failure halts the run, so all
-  -- causes get the same share, and the newest tasks are chosen, which are most like those to come.
+  -- A stratified sample. Each cause gets a share in proportion to the square root of its size, and so does each lane
+  -- within a cause. So a small cause is tried, but many causes of one letter do not crowd out a large one. Within a
+  -- lane, the tasks come in turn from each decile of age.
   return query
   with sample as materialized (
     select p.task_id, p.state, t.*, uuid_hash_extended(p.task_id, 0) as lot, ntile(10) over (order by t.at) as age
@@ -36381,10 +36449,7 @@ begin
     cross join lateral (
       select d.fingerprint, d.lane_id, d.dead_at as at
       from rdq.dead d
-      where p.state = 'dead' and d.task_id = p.task_id and (not is_trial or (
-        (select rdq._span(k.give_up_at, k.run_at, k.created_at) > interval '0' from rdq.task k where k.id = d.task_id) is not false
-        and (d.lane_id is null or not rdq._is_behind(d))
-      ))
+      where p.state = 'dead' and d.task_id = p.task_id
       union all
       select '', d.lane_id, d.due_at from rdq.due d where p.state = 'retrying' and d.task_id = p.task_id
       limit 1
@@ -36396,10 +36461,9 @@ begin
     select s.*, row_number() over (partition by s.fingerprint, s.lane_id, s.age order by s.lot) as place from sample s
   ),
   by_lane as (
-    select a.task_id, a.state, a.fingerprint, a.lot, case
-      when is_trial then -extract(epoch from a.at)
-      else ((row_number() over (lane order by a.place, a.lot) - 0.5) / sqrt(count(*) over lane))::numeric
-    end as place
+    select
+      a.task_id, a.state, a.fingerprint, a.lot,
+      ((row_number() over (lane order by a.place, a.lot) - 0.5) / sqrt(count(*) over lane))::numeric as place
     from by_age a
     window lane as (partition by a.fingerprint, a.lane_id)
   ),
@@ -36408,7 +36472,7 @@ begin
     from by_lane l
     window cause as (partition by l.fingerprint)
     order by
-      (row_number() over (cause order by l.place, l.task_id desc) - 0.5) / case when is_trial then 1 else sqrt(count(*) over cause) end,
+      (row_number() over (cause order by l.place, l.task_id desc) - 0.5) / sqrt(count(*) over cause),
       count(*) over cause desc, l.lot
     limit run.window_first
   )
@@ -36417,13 +36481,12 @@ end
 $$;
 
 -- Decides how a paused or halted run continues if it is resumed: 'slowly' (a new slow start), 'as before' (the same
--- round), 'on trial' (a new trial) or 'open' (without a window).
+-- round) or 'open' (a new round without a window).
 create or replace function rdq._on_resume(run rdq.run) returns text
 language sql immutable
 return case
   when run.window_growth is not null then 'slowly'
   when run.state <> 'HALTED' then 'as before'
-  when rdq._is_on_trial(run) and run.halts_early then 'on trial'
   else 'open'
 end;
 
@@ -36445,13 +36508,8 @@ begin
   perform rdq._fail_doubted(run);
   run := rdq._count_outcomes(run);
   run.round_began_at := clock_timestamp();
-  run.is_open := how = 'open';
   delete from rdq.batch b where b.run_id = run.run_id and b.fate is null and b.state = 'again';
-  if how = 'on trial' then
-    perform rdq._bring_forward(array(
-      select f.task_id from rdq._failing_again(run.run_id, null) f where not rdq._is_snoozing(f.task_id)
-    ), run.per_second);
-  elsif how = 'slowly' and not run.is_recovery then
+  if how = 'slowly' and not run.is_recovery then
     -- Queue the run's failing and dead tasks to be sent again. One statement reads both kinds, so a task that dies
     -- meanwhile is not missed. Reads the index dead_by_redrive.
     perform rdq._add_batch(run.run_id, rdq._end_place(run.run_id, at_front => run.in_order), 'again', array(
@@ -36875,6 +36933,7 @@ begin
   run.states := '{dead}';
   run.queues := array[rdq._like(head.queue)];
   run := rdq._with_parked(run, array[head.id]);
+  perform rdq._mark_redrive(array[head.queue]) where run.matched > 0;
   -- Store the run, but leave even its first step to rdq.tick: the caller may be about to redrive these letters one by
   -- one.
   perform rdq._store_run(run), rdq._audit_run(run, 'start', reason, run.matched, filter => run.filter) where run.matched > 0;
@@ -36888,7 +36947,6 @@ $$;
 --   undecided   sent by the run, and not yet counted as succeeded, dead or cancelled
 --   failing     undecided, with a failed attempt in this round
 --   at broker   sent back to a message broker, where it has neither failed again nor been presumed a success
---   trial       the first tasks must all succeed before the rest is sent (window.sql)
 --   in doubt    rdq cannot tell whether messages that it sent to a broker have failed again (brokers/doubt.sql)
 --
 -- A task may retry for hours before it dies, so failing tasks count against a redrive as well as dead ones. A halt
@@ -36903,32 +36961,25 @@ as $$
 declare
   ended constant bigint := run.round_succeeded + run.round_died;
   tried constant bigint := ended + failing + at_broker;
-  failing_share constant numeric :=
-    case when run.window_growth is not null or run.halt_at > 0.9 then run.halt_at::numeric when run.halt_at > 0 then 0.9 end;
+  failing_share constant numeric := case when run.window_growth is not null then 0.5 else 0.9 end;
 begin
   return case
     when not has_target then 'target_gone'
     when is_in_doubt then 'in_doubt'
-    when rdq._is_on_trial(run) and run.round_died + failing * run.halts_early::integer > 0 then 'trial_failed'
-    -- All tasks of the trial were cancelled, so it has not shown that the others would succeed.
-    when rdq._is_on_trial(run) and run.round_sent > 0 and run.round_succeeded = 0 and rdq._undecided(run) = 0 then 'trial_cancelled'
     -- A message that was sent back to its broker fails within seconds, but counts as a success only after minutes. So
     -- at_broker is in the denominator, or the early failures would seem to be all results.
-    when run.window_growth is null and ended >= run.halt_min and run.round_died >= run.halt_at * (ended + at_broker) then 'too_many_died'
+    when run.window_growth is null and ended >= run.halt_min and 2 * run.round_died >= ended + at_broker then 'too_many_died'
     when run.window_growth is not null and run.state_code = 'dead_head' then 'behind_dead'
     when tried >= run.halt_min and run.round_died + failing >= failing_share * tried then 'too_many_failing'
   end;
 end
 $$;
 
--- Tells whether a trial or slow start could still halt, if all its undecided tasks failed. While it could, the run is
+-- Tells whether a slow start could still halt, if all its undecided tasks failed. While it could, the run is
 -- not marked DONE, even if it has sent everything: only a halted run alerts people and can be resumed.
 create or replace function rdq._may_halt_yet(run rdq.run) returns boolean
 language sql immutable
-return case
-  when rdq._is_on_trial(run) then rdq._undecided(run) > 0
-  else run.window_growth is not null and rdq._judge(run, true, false, rdq._undecided(run), 0) is not null
-end;
+return run.window_growth is not null and rdq._judge(run, true, false, rdq._undecided(run), 0) is not null;
 
 -- Gathers the evidence for _judge(), and halts the run if that says so.
 create or replace function rdq._halted_if_failing(run rdq.run) returns rdq.run
@@ -36946,7 +36997,7 @@ begin
   doubt := rdq._doubt_of(run);
   failing := rdq._failing_in_round(run);
   if run.round_died + cardinality(failing) > 0 then
-    at_broker := rdq._count_at_broker(run.run_id, least((run.round_died + cardinality(failing)) / run.halt_at::numeric + 1, run.done)::bigint, failing);
+    at_broker := rdq._count_at_broker(run.run_id, least(2 * (run.round_died + cardinality(failing)) + 1, run.done), failing);
   end if;
   code := rdq._judge(
     run, run.to_queue is null or exists (select from rdq.queue q where q.queue = run.to_queue), doubt is not null, cardinality(failing), at_broker
@@ -37068,10 +37119,9 @@ create or replace function rdq._halt_in_words(run rdq.run, doubt text, failing u
 language plpgsql stable
 as $$
 declare
-  counted constant uuid[] := case when run.state_code = 'too_many_failing' or run.halts_early and run.state_code = 'trial_failed' then failing else '{}' end;
+  counted constant uuid[] := case when run.state_code = 'too_many_failing' then failing else '{}' end;
   failed constant bigint := run.round_died + cardinality(counted);
   tried constant bigint := run.round_succeeded + failed + at_broker;
-  trial constant bigint := run.round_succeeded + run.round_died + run.round_cancelled + rdq._undecided(run);
   -- Everybody who may see the run can read this text, but may have no access to to_queue. So it names error types only
   -- if the tasks have stayed in their own queue.
   cause constant text := rdq._failures_in_words(rdq._failures_again(run.run_id, counted, run.round_died, null), failed, names_types => run.to_queue is null);
@@ -37079,10 +37129,6 @@ begin
   return case run.state_code
     when 'target_gone' then format('its target queue "%s" no longer exists', run.to_queue)
     when 'in_doubt' then doubt
-    when 'trial_failed' then
-      format('%s of a %s of %s %s again%s', failed, run.window_name, trial, case failed when run.round_died then 'died' else 'failed' end, cause)
-    when 'trial_cancelled' then
-      format(case trial when 1 then 'its %2$s task was cancelled' else 'all %s %s tasks were cancelled' end, trial, run.window_name)
     when 'too_many_died' then format('%s of %s finished%s tasks died again%s', failed, tried, case when at_broker > 0 then ' or returned' end, cause)
     when 'behind_dead' then concat(nullif(failed, 0) || ' died again' || cause || '; ', 'its tasks wait behind dead letters in strict lanes')
     when 'too_many_failing' then format('%s of %s tried tasks failed again%s', failed, tried, cause)
@@ -37148,7 +37194,7 @@ begin
   end if;
   run.stepped_at := clock_timestamp();
   run.state_code := null;
-  run := rdq._opened_if_proven(rdq._halted_if_failing(run));
+  run := rdq._halted_if_failing(run);
   if run.state <> 'RUNNING' then
     return rdq._saved(run);
   end if;
@@ -37218,6 +37264,13 @@ begin
   elsif hold <> 'changed' or wanted = 0 then
     run.state_code := coalesce(nullif(hold, 'changed'), room.limit_by);
     return run;
+  end if;
+  if rdq._spares(run) then
+    if rdq._may_miss_redrive(run) then
+      run.state_code := 'locks';
+      return run;
+    end if;
+    run := rdq._spare(run);
   end if;
   select h.closed, h.hold into closed, hold from rdq._closed(run, holds) h;
   while least(wanted, tasks_left, calls_left, bytes_left) > 0 loop
@@ -37350,12 +37403,12 @@ begin
   update rdq.run r
   set (
     state, state_code, state_reason, stepped_at, sent_at, stopped_at, finished_at, settled_at, done, skipped_why, succeeded, died,
-    cancelled, reverted, per_second, next_due_at, window_growth, is_open, in_order, round_began_at, round_first, round_sent,
+    cancelled, reverted, per_second, next_due_at, window_growth, in_order, round_began_at, round_sent,
     round_succeeded, round_died, round_cancelled, backlog, max_backlog, matched
   ) = (
     run.state, run.state_code, run.state_reason, run.stepped_at, run.sent_at, run.stopped_at, run.finished_at, run.settled_at, run.done,
-    run.skipped_why, run.succeeded, run.died, run.cancelled, run.reverted, run.per_second, run.next_due_at, run.window_growth, run.is_open,
-    run.in_order, run.round_began_at, run.round_first, run.round_sent, run.round_succeeded, run.round_died, run.round_cancelled,
+    run.skipped_why, run.succeeded, run.died, run.cancelled, run.reverted, run.per_second, run.next_due_at, run.window_growth,
+    run.in_order, run.round_began_at, run.round_sent, run.round_succeeded, run.round_died, run.round_cancelled,
     run.backlog, run.max_backlog, run.matched
   )
   where r.run_id = run.run_id;
@@ -37409,6 +37462,10 @@ and `rdq.tick` the others, so a run goes on without its caller.
 `filter` is that of `rdq.dlq_list`, and may have `states`. For a task that waits, the conditions on errors and times apply to its last
 failure, but a cancel goes by the time of the submit. Instead of a filter, or with one, `task_ids` lists up to a million tasks. One of
 the two is needed. Null is no list, so make one with `array(select ...)`: `array_agg` of no rows would leave the filter alone. `left_out` counts the ids that are not taken: by their state, or as `unknown`, `repeated` or `unmatched`.
+
+A purge or an archive by filter takes no letter that an unfinished redrive has yet to send, or would send again after a
+resume. It counts them as `redriving`: in `left_out`, or in `skipped_why` if the redrive begins later. By their ids, it
+takes them.
 
 `options` has any of:
 
@@ -37465,6 +37522,7 @@ begin
     where chosen.left_out is null;
     counts := counts || jsonb_build_object('left_out', chosen.left_out, 'tasks', chosen.tasks, 'queues', chosen.queues);
   end loop;
+  perform rdq._mark_redrive(rdq._selected_queues(counts)) where run.verb = 'redrive';
   run := rdq._with_counts(run, counts);
   if spread > interval '0' and run.matched > 0 then
     run.per_second := run.matched / extract(epoch from spread);
@@ -37492,13 +37550,12 @@ language plpgsql
 set lock_timeout = '5s'
 as $$
 begin
-  -- Unlike run.*, unnest() also reads a row that lacks a column: see _clears_checkpoints().
   if run.request_hash is null then
-    insert into rdq.run select * from unnest(array[run]);
+    insert into rdq.run select run.*;
     return true;
   end if;
   begin
-    insert into rdq.run select * from unnest(array[run])
+    insert into rdq.run select run.*
     on conflict (request_hash) where request_hash is not null do nothing;
     return found;
   exception when lock_not_available then
@@ -38235,7 +38292,7 @@ as $$
     t.matched, t.done, t.matched - t.done - t.skipped,
     t.skipped, r.skipped_why, r.left_out, t.succeeded, t.died, t.cancelled, t.undecided, rdq._window_size(r), h.held_up_by,
     rdq.cause_name(t.filter), s.*, o.*, t.state <> 'RUNNING' and (t.state <> 'DONE' or t.undecided = 0),
-    t.state = 'RUNNING' and h.held_up_by is null and (r.window_growth is not null or r.halts_early and rdq._is_on_trial(r)),
+    t.state = 'RUNNING' and h.held_up_by is null and r.window_growth is not null,
     array(
       select c.control
       from rdq._controls(t.verb) c
@@ -38254,7 +38311,6 @@ as $$
     ),
     case rdq._on_resume(r)
       when 'slowly' then concat('slowly', case when s.summary is not null then ', and those that failed again' end)
-      when 'on trial' then case when t.matched > t.done + t.skipped then format('a new %s first', r.window_name) end
     end,
     t.filter || jsonb_build_object('states', r.states),
     jsonb_strip_nulls(jsonb_build_object(
@@ -38266,7 +38322,7 @@ as $$
   from rdq._run(run_status.run_id, 'viewer') stored
   cross join lateral (select t.* from rdq._run_totals t where t.run_id = stored.run_id limit 1) t
   cross join lateral jsonb_populate_record(stored, jsonb_build_object('succeeded', t.succeeded, 'died', t.died, 'cancelled', t.cancelled)) r
-  cross join lateral (select case when r.settled_at is null then rdq._held_up_by(r.run_id) end offset 0) h (held_up_by)
+  cross join lateral (select case when r.settled_at is null then rdq._held_up_by(r) end offset 0) h (held_up_by)
   cross join lateral (
     select case
       when r.state = 'RUNNING' and r.stepped_at < statement_timestamp() - interval '1 minute' then 'no_tick'
@@ -38283,10 +38339,11 @@ comment on function rdq.run_status(uuid) is
 
 - `state_code`, `state_reason`: why it does not go on, as a code and a sentence. A running one waits for `window`, `pace`, `workers`,
   `lanes`, `queue_paused`, `locks`, `outcomes` or `no_tick`. A halted one has `too_many_failing`, `too_many_died`, `behind_dead`,
-  `in_doubt`, `target_gone`, `trial_failed` or `trial_cancelled`. After a pause or cancel, the sentence is the operator''s reason.
+  `in_doubt` or `target_gone`. After a pause or cancel, the sentence is the operator''s reason.
   For `window` and `outcomes`, it also counts the tasks that snooze, among 200.
 - `skipped_why`: `changed` by somebody else; `key_held`, because a live task has the dedupe key; `no_span`, because the task was submitted
-  after its own deadline; `withdrawn` by its producer; `out_of_order`; or `blocking` a strict lane
+  after its own deadline; `withdrawn` by its producer; `out_of_order`; `blocking` a strict lane; or `redriving`,
+  because a purge or an archive by filter leaves a letter to an unfinished redrive that has yet to send it
 - `max_out`: how many tasks its window lets out, or null if that is open
 - `held_up_by`: what keeps its tasks from starting, with the causes of `rdq.lanes`, such as `{"breaker": 20}`. It looks at 200 tasks.
 - `cause`: what it was started for, as `rdq.cause_name` gives it
@@ -38347,12 +38404,11 @@ $$;
 
 -- Counts the tasks of a redrive that their lane or queue keeps from starting, by reason, as in {"breaker": 20}. It
 -- looks at 200 tasks that the run has sent; if none of those is held, at the next 200 that it would send.
-create or replace function rdq._held_up_by(redrive_id uuid) returns jsonb
-language plpgsql stable security definer
-set search_path = pg_catalog, pg_temp
+create or replace function rdq._held_up_by(run rdq.run) returns jsonb
+language plpgsql stable
+-- Runs with the planner settings of run_status().
 as $$
 declare
-  run constant rdq.run := rdq._run(redrive_id, 'viewer');
   is_any_queue_held constant boolean := exists (select from rdq.queue q where rdq._queue_block(q) is not null);
   causes text[] := array(
     select w.cause
@@ -38480,88 +38536,6 @@ comment on function rdq.run_tasks(uuid, integer, text, text) is
 or why the task was skipped. `state` is the task''s state now; it is null if the task is gone, or in a queue that you may not see.
 `only_state` keeps those in one state, such as `succeeded`, and may have to look at all. For the next page, give the value of `page` in
 the last row as `after`. Errors: RD002, RD003.';
-
--- Pause and resume with an optimistic check: the call is refused if somebody else has paused the queue or lane after
--- seen_at, the time at which the caller looked at it.
---
--- Each call locks first and checks afterwards, so of two at the same moment the second waits, and then sees what the first has done.
-
-create or replace function rdq.resume_queue_as_seen(queue text, reason text, seen_at timestamptz) returns void
-language plpgsql security definer
-set search_path = pg_catalog, pg_temp
-as $$
-begin
-  perform rdq._require('operator', queue), rdq._queue(queue);
-  perform rdq._lock_selected_queues(jsonb_build_object('queue', queue));
-  perform rdq._refuse_newer_stop(a)
-  from rdq.audit a
-  where a.queue = resume_queue_as_seen.queue collate "C" and a.at > seen_at and a.action = 'pause_queue'
-  order by a.at desc
-  limit 1;
-  perform rdq.resume_queue(queue, reason);
-end
-$$;
-
-comment on function rdq.resume_queue_as_seen(text, text, timestamptz) is
-'Does what `rdq.resume_queue` does.
-Refuses (RD004) if the queue was paused after `seen_at`, the time at which you looked.';
-
-create or replace function rdq.resume_lane_as_seen(queue text, lane text, reason text, seen_at timestamptz) returns void
-language sql security definer
-set search_path = pg_catalog, pg_temp
-as $$
-  select rdq._check_lane_seen(queue, lane, seen_at);
-  select rdq.resume_lane(queue, lane, reason);
-$$;
-
-comment on function rdq.resume_lane_as_seen(text, text, text, timestamptz) is
-'Does what `rdq.resume_lane` does.
-Refuses (RD004) if the lane was paused after `seen_at`, the time at which you looked.';
-
-create or replace function rdq.pause_lane_as_seen(queue text, lane text, reason text, until timestamptz, seen_at timestamptz)
-returns void
-language sql security definer
-set search_path = pg_catalog, pg_temp
-as $$
-  select rdq._check_lane_seen(queue, lane, seen_at);
-  select rdq.pause_lane(queue, lane, reason, until);
-$$;
-
-comment on function rdq.pause_lane_as_seen(text, text, text, timestamptz, timestamptz) is
-'Does what `rdq.pause_lane` does.
-Refuses (RD004) to replace a pause that began after `seen_at`, the time at which you looked.';
-
--- Locks a lane. Refuses (RD004) if it was paused after seen_at.
-create or replace function rdq._check_lane_seen(queue text, lane text, seen_at timestamptz) returns void
-language plpgsql
-as $$
-begin
-  perform rdq._require('operator', queue);
-  -- An empty change, made only to lock the lane.
-  perform rdq._change_lane('pause_lane', queue, lane, '{}', null);
-  perform rdq._refuse_newer_stop(a)
-  from rdq.audit a
-  where a.queue = _check_lane_seen.queue collate "C" and a.at > seen_at and a.action = 'pause_lane'
-    and a.filter = rdq._lane_filter(lane)
-  order by a.at desc
-  limit 1;
-end
-$$;
-
--- Raises RD004, saying that something was paused or has halted since the caller looked. stop is the audit's row of
--- that.
-create or replace function rdq._refuse_newer_stop(stop rdq.audit) returns void
-language plpgsql
-as $$
-begin
-  raise sqlstate 'RD004' using
-    column = 'seen_at',
-    message = format('since you looked, it %s%s; nothing was changed',
-      case when stop.action like 'halt%' then 'has halted' else 'was paused by ' || stop.actor end,
-      ' (' || rdq._clip(stop.reason, 200) || ')'),
-    hint = 'Look at it again, and then decide.';
-end
-$$;
 
 -- Delay: when recovery may send a task again. These functions depend only on their arguments, so pgTAP tests them with
 -- tables of cases.
@@ -40964,6 +40938,7 @@ begin
       when 'stacks' then perform rdq._collect_loose_stacks(10 * max_tasks);
       when 'low water' then perform rdq._raise_low_water(scope);
       when 'upkeep marks' then perform rdq._renew_upkeep_marks(scope);
+      else null;  -- a stored fault, or a tick that spans an upgrade, may name a part of another revision
     end case;
     if handled > 0 and subject <> '' and clock_timestamp() > began_at + slow_after + handled * interval '1 ms' then
       fault := rdq._fault(part, subject, subject_at, '01000', 'it is slow, probably from a trigger or a foreign key without an index');
@@ -41353,203 +41328,6 @@ begin
   );
 exception when lock_not_available then
   return false;  -- somebody has locked a whole table, which the tick reports
-end
-$$;
-
--- Adopt: up to revision 7, redrives and purges had tables of their own. This moves their rows into rdq.run, and stores
--- the ids of the tasks that an unfinished one has yet to handle.
---
--- The upgrade calls _adopt_runs(), and so does each tick, because a call of the old version that was under way during
--- the upgrade may still add a row to the old tables.
-
--- Moves the rows of rdq.redrive_run and rdq.purge_run into rdq.run. Skips those that are locked.
-create or replace function rdq._adopt_runs() returns void
-language plpgsql
-as $$
-declare
-  old record;
-  run rdq.run;
-begin
-  if not exists (select from rdq.redrive_run) and not exists (select from rdq.purge_run) then
-    return;
-  end if;
-  for old in
-    with redrive as (
-      delete from rdq.redrive_run r where r.redrive_id in (select o.redrive_id from rdq.redrive_run o for update skip locked) returning r.*
-    ),
-    purge as (
-      delete from rdq.purge_run p where p.purge_id in (select o.purge_id from rdq.purge_run o for update skip locked) returning p.*
-    )
-    select r.cursor_at, r.cursor_id, to_jsonb(r) || jsonb_build_object(
-      'run_id', r.redrive_id, 'verb', 'redrive', 'done', r.sent, 'edit', r.filter -> 'edit',
-      'skipped_why', jsonb_strip_nulls(jsonb_build_object('key_held', nullif(r.key_held, 0), 'no_span', nullif(r.no_span, 0), 'changed', nullif(r.no_longer_dead, 0))),
-      'window_name', case when w.growth is not null then 'slow start' when r.canary > 0 then 'canary' end,
-      'window_first', case when w.growth is not null then 10 else nullif(r.canary, 0) end, 'window_growth', w.growth,
-      'is_open', w.growth is null and r.phase = 'REST', 'in_order', w.in_order is true, 'halts_early', f.redrive_id is not null,
-      'round_began_at', coalesce(w.began_at, '-infinity'), 'round_sent', r.sent - coalesce(w.sent_before - w.repeated, 0),
-      'round_succeeded', r.succeeded - r.succeeded_before, 'round_died', r.died - r.died_before,
-      'round_cancelled', r.cancelled - coalesce(w.cancelled_before, 0), 'max_backlog', 10
-    ) as fields
-    from redrive r
-    left join rdq.redrive_round w on w.redrive_id = r.redrive_id
-    left join rdq.fail_fast f on f.redrive_id = r.redrive_id
-    union all
-    select '-infinity', '00000000-0000-0000-0000-000000000000', to_jsonb(p) || jsonb_build_object('run_id', p.purge_id, 'verb', 'purge', 'done', p.purged, 'settled_at', p.finished_at)
-    from purge p
-  loop
-    run := jsonb_populate_record(rdq._new_run(null, null), old.fields);
-    run.states := '{dead}';
-    run.round_first := case when rdq._is_on_trial(run) and run.round_sent > 0 then run.round_sent else run.window_first end;
-    run.is_listed := run.filter ? 'selection' and run.filter - '{selection,edit,queue}'::text[] = '{}';
-    run.patch := (select s.patch from rdq.selection s where s.selection_id = run.run_id);
-    if run.finished_at is null then
-      run := rdq._adopt_tasks(run, old.cursor_at, old.cursor_id);
-    elsif run.state = 'DONE' and run.matched > run.done + rdq._sum(run.skipped_why) then
-      run.skipped_why := run.skipped_why || jsonb_build_object('changed', run.matched - run.done - rdq._sum(run.skipped_why - 'changed'));
-    end if;
-    run.filter := run.filter - '{selection,edit}'::text[];
-    insert into rdq.run select run.*;
-    delete from rdq.redrive_round w where w.redrive_id = run.run_id;
-    delete from rdq.fail_fast f where f.redrive_id = run.run_id;
-    delete from rdq.redrive_passed p where p.redrive_id = run.run_id;
-    delete from rdq.redrive_repeat p where p.redrive_id = run.run_id;
-    delete from rdq.selected s where s.selection_id = run.run_id;
-    delete from rdq.selection s where s.selection_id = run.run_id;
-  end loop;
-end
-$$;
-
--- Stores in rdq.batch the ids of the tasks that an unfinished old run has yet to handle, and returns the run with its
--- counts corrected. Old runs kept no list, but a cursor: the dead_at and id of the last letter that they had handled.
-create or replace function rdq._adopt_tasks(run rdq.run, cursor_at timestamptz, cursor_id uuid) returns rdq.run
-language plpgsql
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
-as $$
-declare
-  criteria constant jsonb := rdq._criteria(run);
-  unhandled constant bigint := run.matched - run.done - rdq._sum(run.skipped_why);
-  -- The dead letters after the cursor, and those that the run has passed over. No more than it had left to do.
-  task_ids constant uuid[] := array(
-    select d.task_id
-    from (
-      select d.task_id, d.dead_at from rdq._dead_matching(criteria, run.queues) d where not run.filter ? 'selection'
-      union all
-      select d.task_id, d.dead_at from rdq.selected s join rdq.dead d on (d.task_id, d.dead_at) = (s.task_id, s.dead_at) where s.selection_id = run.run_id
-    ) d
-    where (d.dead_at, d.task_id) > (cursor_at, cursor_id) or d.task_id in (select p.task_id from rdq.redrive_passed p where p.redrive_id = run.run_id)
-    order by d.dead_at, d.task_id
-    limit greatest(unhandled, 0)
-  );
-begin
-  perform rdq._add_batch(run.run_id, 0, 'dead', task_ids);
-  perform rdq._add_batch(run.run_id, rdq._end_place(run.run_id, at_front => run.in_order), 'again', array(
-    select p.task_id from rdq.redrive_repeat p where p.redrive_id = run.run_id order by p.failed_at, p.task_id
-  ));
-  perform rdq._add_batch(run.run_id, 0, 'dead', array(select o.task_id from rdq.redriven o where o.redrive_id = run.run_id), 'done');
-  insert into rdq.run_edit (run_id, task_id, edit)
-  select run.run_id, s.task_id, rdq._as_jsonb(s.payload) from rdq.selected s where s.selection_id = run.run_id and s.payload is not null;
-  if unhandled > cardinality(task_ids) then
-    run.skipped_why := run.skipped_why || jsonb_build_object('changed', coalesce((run.skipped_why -> 'changed')::bigint, 0) + unhandled - cardinality(task_ids));
-  end if;
-  return run;
-end
-$$;
-
--- Adopt incidents: up to revision 12, outages and their recoveries had other tables. This moves their rows into
--- rdq.incident_record, and leaves notes in rdq.outcome from which the next tick learns of their tasks.
---
--- The upgrade calls _adopt_incidents(), and so does each tick, because a call of the old version that was under way
--- during the upgrade may still write to the old tables.
-
--- Empties the tables in which earlier revisions kept announcements and recoveries.
-create or replace function rdq._adopt_incidents() returns void
-language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  name text collate "C";
-  task_ids uuid[];
-  kinds text[];
-  senders uuid[];
-begin
-  for name in
-    select t.queue from rdq.told_cause t union select i.queue from rdq.incident i union select r.queue from rdq.recovery r
-    union select m.queue from rdq.recoverable m union select i.queue from rdq.recovery_inbox i
-    union select s.queue from rdq.event_target s where exists (select from rdq.outbox o where o.queue = s.queue and o.setting = 'candidate')
-  loop
-    -- Skip a queue that somebody is writing to. A tick of an older revision holds one of the last two locks meanwhile.
-    continue when not rdq._lock_incidents(name)
-      or exists (select from rdq.recovery_queue r where r.queue = name and (rdq._try_lock_recovery(name)).queue is null)
-      or (select not rdq._lock_hook(s) from rdq.event_target s where s.queue = name and s.setting = 'on_event');
-    -- 0.3.0 kept only what it had announced, in rdq.incident. Copy that to rdq.told_cause, which is converted below.
-    insert into rdq.told_cause (queue, fingerprint, lane_id, lane, cause, handler, task_id, failed_at)
-    select name, i.fingerprint, rdq._lane_id(name, coalesce(t.lane, '')), t.lane, i.fingerprint, t.handler, t.id, i.seen_at
-    from rdq.incident i join rdq.task t on t.id = i.task_id where i.queue = name
-    on conflict do nothing;
-    insert into rdq.key_end (queue, at, key_hash, created_at)
-    -- For each dedupe key that has several ended tasks, record the newest, so that recovery does not resend older ones.
-    select name, (array_agg(s.at order by t.created_at desc))[1], substr(rdq._key_hash(t.dedupe_key), 1, 8), max(t.created_at)
-    from rdq.task t
-    cross join lateral rdq._last_start(t.id, t.created_at) s (at)
-    where t.queue = name and t.dedupe_key is not null and not exists (select from rdq.dedupe k where k.task_id = t.id)
-      and not exists (select from rdq.dead d where d.task_id = t.id and not rdq._may_supersede(d.reason))
-      and exists (select from rdq.recoverable m where m.queue = name and (select k.dedupe_key > '' from rdq.task k where k.id = m.task_id))
-    group by t.dedupe_key
-    having count(*) > 1;
-    with
-      member as (delete from rdq.recoverable m where m.queue = name returning m.*),
-      inbox as (delete from rdq.recovery_inbox i where i.queue = name returning i.*),
-      candidate as (delete from rdq.outbox o where o.queue = name and o.setting = 'candidate' returning o.event)
-    select array_agg(n.task_id), array_agg(n.kind), array_agg(n.sender) filter (where n.sender is not null) into task_ids, kinds, senders
-    from (
-      select m.task_id, coalesce((select 'ADOPTED' from rdq.recovery r where r.recovery_id = m.recovery_id), 'MOVED'), null from member m
-      union all select i.task_id, case when i.has_died then 'MOVED' else 'ADOPTED' end, i.recovery_id from inbox i
-      union all select (c.event ->> 'task_id')::uuid, c.event ->> 'dead_reason', null from candidate c
-      union all select o.task_id, 'ADOPTED', o.recovery_id
-      from rdq.recovery r join rdq.redriven o on o.recovery_id = r.recovery_id and o.outcome is null where r.queue = name
-    ) n (task_id, kind, sender);
-    perform rdq._note_again(name, n.kind, array_agg(n.task_id)) from unnest(task_ids, kinds) n (task_id, kind) group by n.kind;
-    with
-      kind as (delete from rdq.incident i where i.queue = name returning i.*),
-      told as (
-        delete from rdq.told_cause t where t.queue = name
-        returning t.*, rdq._destination(name, case when t.lane is not null then t.lane_id end, t.handler) as destination
-      ),
-      recovery as (delete from rdq.recovery r where r.queue = name returning r.*),
-      stream as (
-        insert into rdq.probe_stream (stream_id, queue, paused_until, probe_at, failures)
-        select r.recovery_id, name, now(), now(), r.rests from recovery r where r.state <> 'RESTING'
-        on conflict do nothing
-      )
-    insert into rdq.incident_record (
-      incident_id, queue, fingerprint, destination, lane, handler, error_type, message, cause, task_id, began_at, failed_at, reported_at,
-      expires_at, healed_at, announced, announced_at, review_at, resolved_at, relapses, state, stream_id, run_id, probe_at, down_at,
-      probes, delivered, given_up, lost, unparked
-    )
-    select
-      rdq._incident_id(destination, fingerprint), name, fingerprint, destination, coalesce(r.lane, t.lane), handler,
-      coalesce(r.error_type, t.error_type), t.message, coalesce(t.cause, fingerprint), t.task_id, least(r.began_at, t.began_at),
-      greatest(r.failed_at, t.failed_at), greatest(r.failed_at, t.failed_at), now() + interval '24 hours', t.works_at, array(
-        select k.kind from kind k where k.fingerprint = t.fingerprint and k.lane = coalesce(t.lane, '')
-        union all select 'recovery_gave_up' where r.has_told_giving_up
-      ),
-      case when t.ended_at is null then t.told_at end, case when t.ended_at is null then t.told_at end, t.ended_at, coalesce(t.relapses, 0),
-      nullif(r.state, 'RESTING'), case when r.state <> 'RESTING' then r.recovery_id end, r.run_id, now(), r.refused_at,
-      coalesce(r.probes, 0),
-      greatest(r.sent - coalesce(cardinality(array_positions(senders, r.recovery_id)), 0), 0),
-      coalesce(r.given_up, 0), coalesce(r.lost, 0), coalesce(r.unparked, 0)
-    from told t
-    full join recovery r using (destination, fingerprint, handler)
-    on conflict do nothing;
-    perform rdq._set_named(array(
-      select i.incident_id from rdq.incident_record i where i.queue = name and i.announced_at is not null
-    ));
-  end loop;
 end
 $$;
 
@@ -43928,8 +43706,17 @@ $$;
 -- subselects that do not depend on the row, so they are read once for each query.
 
 create or replace view rdq.queues with (security_barrier) as
-select q.*, e.targets -> 'on_dead' as on_dead, e.targets -> 'on_event' as on_event
+select
+  q.*, e.targets -> 'on_dead' as on_dead, e.targets -> 'on_event' as on_event,
+  o.settings ->> 'dedupe_while' as dedupe_while,
+  nullif(o.settings -> 'recover', 'null') as recover,
+  nullif(o.settings -> 'handlers', 'null') as handlers
 from rdq.queue q
+left join lateral (
+  select (select d.settings from rdq._setting_defaults d) || coalesce(jsonb_object_agg(s.setting, s.value), '{}')
+  from rdq.queue_setting s
+  where s.queue = q.queue and s.setting in ('dedupe_while', 'recover', 'handlers')
+) o (settings) on true
 left join lateral (
   select jsonb_object_agg(s.setting, s.target) from rdq.event_target s where s.queue = q.queue and s.target is not null
 ) e (targets) on true
@@ -43940,8 +43727,7 @@ comment on view rdq.queues is
 'The queues and their settings. A null `ladder`, `handler_timeout` or `give_up_after` means none; a null
 `keep_succeeded` or `keep_dead` means for ever. A null `max_running`, `lane_max_running`, `lane_per_second` or
 `breaker` means no such limit; a null `lane_burst` is a tenth of the rate, rounded up. A null `on_dead` or `on_event`
-means no such events. Settings without a column here, such as `dedupe_while` and `recover`, are in
-`rdq.queue_settings`.';
+means no such events. `rdq.queue_settings` has the same as one JSON object.';
 
 create or replace view rdq.queue_settings with (security_barrier) as
 select
@@ -44426,7 +44212,7 @@ begin
 end
 $$;
 
--- Help: today's public functions and views, for somebody in psql. \df would also list the private and the superseded ones.
+-- Help: the public functions and views, for somebody in psql. \df would also list the private ones.
 
 create or replace view rdq.help with (security_barrier) as
 select t.topic, o.verb || o.name || o.mark as name, s.clause as summary
@@ -44461,10 +44247,10 @@ left join lateral (
   where o.name ~ t.names
   order by t.place limit 1
 ) t on true
-where o.name !~ '^_' and o.comment !~ 'Superseded by '
+where o.name !~ '^_' and o.comment is not null
 order by t.place, o.name, o.mark;
 
-comment on view rdq.help is 'Today''s functions and views by topic, a line each. The name of a function ends with `()`.
+comment on view rdq.help is 'The functions and views by topic, a line each. The name of a function ends with `()`.
 That of a procedure also begins with `call`.';
 
 -- Hit: in which part of a task a search finds its term, and how the search describes that task.
@@ -45717,15 +45503,7 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
-  -- If the setting rdq.why has this task's id, return the rows of why() instead. The command line and the server use
-  -- this detour: a role whose privileges were granted by hand may be allowed to execute this older function, but not
-  -- why(). Both check the same capability.
-  if current_setting('rdq.why', true) = task_id::text then
-    perform set_config('rdq.why', '', true);
-    return query select w.code, w.next_attempt_at, to_jsonb(w) from rdq.why(task_id) w;
-  else
-    return query select h.* from rdq._holds_of(rdq._task(task_id, 'viewer')) h;
-  end if;
+  return query select h.* from rdq._holds_of(rdq._task(task_id, 'viewer')) h;
 end
 $$;
 
@@ -45746,8 +45524,7 @@ and `runner`. If a worker has given the task back, `release_reason` in the row `
 If it has snoozed, `snooze` there has the `reason`, the `count` so far, how many are `left`, and its `give_up_at`. The
 row `order` has the same for the first task of the lane, while that one snoozes.
 
-`rdq.why` answers for every state. A role that may execute only this function gets those rows too: while the setting
-`rdq.why` has the task''s id, the next call returns them, with all their columns in `detail`.
+`rdq.why` answers for every state.
 
 Errors: RD003.';
 
@@ -51906,19 +51683,6 @@ as $$
   ))
 $$;
 
--- Pauses a queue for a drain, unless it is paused. own_reason is the reason of an operator's pause on the old node, if
--- any; the pause then outlasts the drain. Only the drain command of earlier releases calls this function.
-create or replace function rdq._pause_for_drain(node text, queue text, own_reason text) returns void
-language plpgsql
-as $$
-begin
-  perform from rdq.queue q where q.queue = _pause_for_drain.queue collate "C" and q.paused_at is null for no key update;
-  if found then
-    perform rdq._set_pause(queue, true, coalesce(own_reason, rdq._drain_reason(node)));
-  end if;
-end
-$$;
-
 -- Deletes these tasks from this node, up to about 4 MiB of them, and returns their envelopes. Leaves those that are
 -- locked, or whose handler may still run. A task that waits for an extra attempt is first put back as it was before
 -- that. If recovery follows a task, its envelope gets recover_since: since when the queue has had the setting recover.
@@ -52420,8 +52184,7 @@ return '{_check_handlers, _find_handler, _arguments_of, _plan_call, _misfit, _as
   _closing_commands, _close_others, _has_json_cast, _other_input, _plan_with, _may_have_input_literal}'::text[];
 
 -- Defines the capabilities: which others each includes, and which functions and views it adds. "upkeep" cannot be
--- granted; it is what workers, operators and servers have in common. A viewer gets _word_characters because the
--- rdq.fingerprint of 0.2.0 calls it with the caller's rights, and such a call may be under way during an upgrade.
+-- granted; it is what workers, operators and servers have in common.
 create or replace function rdq._capabilities()
 returns table (capability text, includes text[], names text[])
 language sql immutable
@@ -52434,7 +52197,7 @@ as $$
       '{version, revision, my_access, exchange, claim, claim_ahead, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
         upkeep, is_idle, wake_workers, unless_locked, is_edited, refused_queues, hand_back, may_resend, complete_resent,
         snooze, snooze_many, save_checkpoint, load_checkpoint, save_result, declare_policies, needs_looks,
-        policies, callbacks, callbacks_by_protocol, runner_seen, runner_gone, abandon_claim, redelivery, source_seen, take_in, origins, sent, settle,
+        policies, callbacks_by_protocol, runner_seen, runner_gone, abandon_claim, redelivery, source_seen, take_in, origins, sent, settle,
         sent_to, source_findings, source_problem, hold_back, unread, unread_behind, sighted, settle_read,
         withhold, letters_to_review, review_letters, left_out, source_groups, group_warnings,
         work, _work_on_one, _sql_runner, _check_work, _upkeep_and_warn, _session_settings, _setting_names, _restore_settings,
@@ -52448,10 +52211,10 @@ as $$
         history, envelope, dlq_export, fingerprint, audit_log, audit_verb,
         cause_kind, recoveries, runs, run_status, run_tasks, run_parameters, endpoints, runners, doctor,
         lanes, lane_status, lane_health, lane_stats, why, why_waiting, full_id, search, retention_summary, grants,
-        _lane_names, _lane_states, _held_up_by, _doctor, _queue_patterns, _spent, _may_see_redrive, _payload_fields, _visible_activity,
+        _lane_names, _lane_states, _doctor, _queue_patterns, _spent, _may_see_redrive, _payload_fields, _visible_activity,
         causes, failures, find_cause, _causes, _cause_names, _retry_fingerprint, _shown_filter, lane_tasks, recovering_tasks,
         _recover_until, _busy_runners, help, cause_advice, handler_policies, declared_policies,
-        describe_schedule, sources, awaited, origin_of, _sent_at, _sent_from, _sent_span, _word_characters,
+        describe_schedule, sources, awaited, origin_of, _sent_at, _sent_from, _sent_span,
         _stored_role, _changed_role, _server_id, _stamp}'),
     ('inspector', '{inspector, viewer}',
       '{payload, payload_text, payloads, in_common, dlq_in_common, _hidden_by_queue, _shown_payload, _as_jsonb, _as_text,
@@ -52461,13 +52224,12 @@ as $$
       '{preview_run, start_run, advance_run, pause_run, resume_run, cancel_run, alter_run, revert_run, stop_recovery, resume_recovery,
         redrive, cancel, purge,
         archive, restore, regroup, retry_now, correct_times, set_checkpoint,
-        resume_queue_as_seen, resume_lane_as_seen, pause_lane_as_seen,
         pause_queue, resume_queue, pause_lane, resume_lane, skip, note_cause, settle_task, reclaim, tick, upkeep}'),
     ('admin', '{admin, operator, inspector, viewer, worker, producer, upkeep}',
       '{create_queue, alter_queue, drop_queue, drop_policy, set_lane, set_endpoint, drop_endpoint, grant_access, revoke_access,
         import_tasks, erase_many, purge_audit, create_token, revoke_token, tokens}'),
     ('server', '{server, upkeep}', '{version, revision, my_access, authenticate, next_due_at, tick, upkeep, refresh_queue_stats,
-      end_session, session_has_ended, known_tasks, known_redrive}')
+      end_session, session_has_ended, known_tasks}')
 $$;
 
 -- Returns, for each capability, the capabilities that include it, as in {"worker": "worker admin"}. It is immutable, so
@@ -52615,6 +52377,39 @@ $$;
 -- Own grants: a user may have granted privileges on rdq's objects by hand, for example to a role that makes backups. An
 -- upgrade extends these to its new objects where the role's work would otherwise fail.
 
+-- Grants again what roles had on a function or view that the upgrade has dropped and created under the same name.
+create or replace function rdq._restore_grants() returns void
+language plpgsql
+as $$
+declare
+  command text;
+begin
+  for command in
+    with lost as materialized (
+      select g.*
+      from jsonb_to_recordset(current_setting('rdq.grants_before')::jsonb)
+        g (oid oid, name name, privilege text, grantee oid, is_grantable boolean)
+      where not exists (select from pg_proc p where p.oid = g.oid)
+        and not exists (select from pg_class c where c.oid = g.oid)
+    )
+    select format('grant %s on %s to %s%s',
+      l.privilege, o.object, l.grantee::regrole, case when l.is_grantable then ' with grant option' end)
+    from lost l
+    join (
+      select c.relname, 'select', 'table ' || c.oid::regclass
+      from pg_class c
+      where c.oid = any (array(select rdq._own_relations()))
+      union all
+      select p.proname, 'execute', 'routine ' || p.oid::regprocedure
+      from pg_proc p
+      where p.oid = any (array(select rdq._own_routines()))
+    ) o (name, privilege, object) using (name, privilege)
+  loop
+    execute command;
+  end loop;
+end
+$$;
+
 -- If a role has a privilege on more than half of the older tables, grants it the same on the tables that were added
 -- after revision_before. The reason is that pg_dump fails at a table that it cannot read. "More than half" allows for a
 -- backup that leaves out a few, such as the tokens. A role without the privilege on rdq.task gets nothing: it is kept
@@ -52699,144 +52494,395 @@ begin
 end
 $$;
 
--- Inventory: records which routines and views of the schema are rdq's, and not an application's (base/own.sql). They
--- are those that this installation has loaded, and those of the last inventory that still exist.
+-- Citus copies: Citus has copied functions of 0.2.0 to the worker nodes, some with EXECUTE for PUBLIC.
 --
--- The list is stored as the function rdq._loaded_names(), so that even a dump without data has it.
+-- Objects of the application may depend on the copies, so they are not dropped. Instead, PUBLIC loses its rights, and
+-- Citus is told to stop treating the functions as distributed, so that it makes no more copies.
 
 do $$
 declare
-  earlier text[];
-  names text[];
+  revision_before constant integer := nullif(current_setting('rdq.revision_before'), '');
+  last_release constant integer := current_setting('rdq.last_release');
+  propagation text;
 begin
-  if to_regproc('rdq._loaded_names') is not null then
-    earlier := rdq._loaded_names();
-  elsif current_setting('rdq.version_before') <> '' then
-    earlier := rdq._former_names();
+  if to_regclass('pg_catalog.pg_dist_partition') is null or (revision_before < last_release) is not true then
+    return;
   end if;
-  select array_agg(distinct o.name collate "C" order by o.name collate "C") into names
+  if citus_is_coordinator() and exists (
+    select from pg_dist_object o where (pg_identify_object(o.classid, o.objid, o.objsubid)).schema = 'rdq'
+  ) then
+    propagation := rdq._propagate_ddl('on');
+    revoke all on all routines in schema rdq from public;
+    -- Once more, because the first REVOKE has made Citus copy the new functions that the old ones call.
+    revoke all on all routines in schema rdq from public;
+    -- Older versions of Citus lack this form of the function, and can unmark only objects that have been dropped.
+    if to_regprocedure('citus_unmark_object_distributed(oid, oid, integer, boolean)') is not null then
+      perform citus_unmark_object_distributed(o.classid, o.objid, o.objsubid, false)
+      from pg_dist_object o
+      where (pg_identify_object(o.classid, o.objid, o.objsubid)).schema = 'rdq';
+    end if;
+    perform rdq._propagate_ddl(propagation);
+  end if;
+end
+$$;
+
+-- Prune: drops the functions and views that this revision does not have, and records which ones are rdq's.
+--
+-- All files have been loaded in this transaction, so one of rdq's objects that was not replaced is stale. A call that
+-- is under way may still need a private function. So that only gets the comment "Retired at" now, and is dropped by an
+-- upgrade that comes at least an hour later. An application's objects stay (base/own.sql), and if one of them depends
+-- on a stale one, the upgrade fails.
+
+-- Returns the routines and views of the schema. name is that of the inventory, and is_loaded says that this
+-- installation has written the object. known is the inventory that the schema had before.
+create or replace function rdq._schema_objects(known text[])
+returns table (classid regclass, objid oid, bare_name name, name text, is_loaded boolean, is_known boolean)
+language sql
+as $$
+  select
+    o.classid, o.objid, o.bare_name, o.name,
+    -- Written by this transaction or one of its savepoints, and after begin.sql.
+    age(o.writer) <= age(pg_current_xact_id()::xid)
+      and o.row_version not in (select unnest(current_setting('rdq.rows_before')::text[])),
+    -- _former_names() leaves out the names of parameters.
+    o.name in (select unnest(known)) or split_part(o.name, '(', 1) in (select unnest(known))
   from (
-    select rdq._routine_name(p.proname, p.pronargs, p.proargnames), p.xmin, concat(p.oid, p.ctid)
+    select
+      p.tableoid::regclass, p.oid, p.proname, rdq._routine_name(p.proname, p.pronargs, p.proargnames),
+      p.xmin, concat(p.oid, p.ctid)
     from pg_proc p
     where p.pronamespace = 'rdq'::regnamespace
     union all
-    select 'view ' || c.relname, r.xmin, concat(r.oid, r.ctid)
+    select c.tableoid::regclass, c.oid, c.relname, 'view ' || c.relname, r.xmin, concat(r.oid, r.ctid)
     from pg_class c
     join pg_rewrite r on r.ev_class = c.oid
     where c.relnamespace = 'rdq'::regnamespace
-  ) o (name, writer, row_version)
-  -- Written by this transaction or one of its savepoints, and after begin.sql.
-  where age(o.writer) <= age(pg_current_xact_id()::xid)
-      and o.row_version not in (select unnest(current_setting('rdq.rows_before')::text[]))
-    or o.name in (select unnest(earlier));
+  ) o (classid, objid, bare_name, name, writer, row_version)
+$$;
+
+-- Drops routines and views. Refuses (2BP01) if other objects depend on them, and names all of these.
+create or replace function rdq._drop_objects(routines oid[], views oid[]) returns void
+language plpgsql
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  dependents text;
+  command text;
+begin
+  with doomed (classid, objid) as (
+    select 'pg_proc'::regclass, unnest(routines)
+    union all
+    select 'pg_class'::regclass, unnest(views)
+    union all
+    select 'pg_type'::regclass, unnest(array[t.oid, t.typarray]) from pg_type t where t.typrelid = any (views)
+  )
+  select string_agg(distinct format('%s depends on %s',
+    pg_describe_object(dependent.classid, dependent.objid, 0), pg_describe_object(o.classid, o.objid, 0)), E'\n')
+  into dependents
+  from doomed o
+  join pg_depend d on (d.refclassid, d.refobjid) = (o.classid, o.objid) and d.deptype = 'n'
+  -- A view depends through its rule.
+  left join pg_rewrite r on (r.tableoid, r.oid) = (d.classid, d.objid) and r.rulename = '_RETURN'
+  cross join lateral (
+    select case when r.oid is null then d.classid else 'pg_class'::regclass end, coalesce(r.ev_class, d.objid)
+  ) dependent (classid, objid)
+  where (dependent.classid, dependent.objid) not in (table doomed);
+  if dependents is not null then
+    raise dependent_objects_still_exist using
+      message = 'objects of yours depend on functions or views that this upgrade drops',
+      detail = dependents,
+      hint = 'Drop them, upgrade, and create them again. The changelog has the successor of each name.';
+  end if;
+
+  -- A public function may return the rows of a view, and a view may call private functions.
+  for command in
+    select format('drop %s %s', o.kind, string_agg(o.identity, ', '))
+    from (
+      select case when starts_with(p.proname, '_') then 3 else 1 end, 'routine', p.oid::regprocedure::text
+      from pg_proc p
+      where p.oid = any (routines)
+      union all
+      select 2, 'view', unnest(views)::regclass::text
+    ) o (place, kind, identity)
+    group by o.place, o.kind
+    order by o.place
+  loop
+    execute command;
+  end loop;
+end
+$$;
+
+do $$
+declare
+  revision_before constant integer := nullif(current_setting('rdq.revision_before'), '');
+  last_release constant integer := current_setting('rdq.last_release');
+  retention constant interval := '1 hour';
+  known text[] := '{}';
+  routines oid[];
+  views oid[];
+  commands text[];
+  command text;
+  names text[];
+begin
+  -- 1. Read the inventory. Revisions up to 34 kept none.
+  if to_regproc('rdq._loaded_names') is not null then
+    known := array_remove(rdq._loaded_names(), '_loaded_names');
+  elsif revision_before is not null then
+    known := rdq._former_names() || array(select o.name from rdq._schema_objects('{}') o where o.is_loaded);
+    -- Only in 0.1 are these rdq's. Beside any later release, they would be an application's.
+    if revision_before = 0 then
+      known := known || '{claim/6, envelope/1, history/1, reclaim/2, redrive/7, resume_queue/1, submit/12, tick/2}';
+    end if;
+  end if;
+
+  -- 2. Decide what becomes of each of rdq's objects.
+  with
+    own as materialized (
+      select
+        o.*, o.classid = 'pg_proc'::regclass as is_routine, d.description,
+        to_timestamp(substring(d.description from '^Retired at ([0-9]+)')::bigint) as retired_at
+      from rdq._schema_objects(known) o
+      left join pg_description d on (d.classoid, d.objoid, d.objsubid) = (o.classid, o.objid, 0)
+      where o.is_loaded or o.is_known
+    ),
+    judged as (
+      select o.*, case
+        when not (o.is_routine and starts_with(o.bare_name, '_')) then case when not o.is_loaded then 'drop' end
+        -- A private function is explained in the source. CREATE OR REPLACE keeps a comment that it had.
+        when o.is_loaded then case when o.description is not null then 'uncomment' end
+        -- Beside a successor of the same name, a call could be ambiguous.
+        when o.bare_name in (select n.bare_name from own n where n.is_loaded and n.is_routine) then 'drop'
+        -- No call of a release before the last is under way.
+        when revision_before < last_release or revision_before = last_release and o.retired_at is not null then 'drop'
+        when o.retired_at < now() - retention then 'drop'
+        when o.retired_at is null then 'retire'
+      end as fate
+      from own o
+    )
+  select
+    array_agg(j.objid) filter (where j.fate = 'drop' and j.is_routine),
+    array_agg(j.objid) filter (where j.fate = 'drop' and not j.is_routine),
+    array_agg(format('comment on routine %s is %L', j.objid::regprocedure, case j.fate
+      when 'retire' then format('Retired at %s (Unix time); a later upgrade drops it.', extract(epoch from now())::bigint)
+    end)) filter (where j.fate in ('retire', 'uncomment')),
+    array_agg(distinct j.name collate "C" order by j.name collate "C") filter (where j.fate is distinct from 'drop')
+  into routines, views, commands, names
+  from judged j;
+
+  -- 3. Do it.
+  perform rdq._drop_objects(routines, views);
+  foreach command in array coalesce(commands, '{}') loop
+    execute command;
+  end loop;
+  if revision_before is not null then
+    drop type if exists rdq._answer;  -- of revisions up to 40
+  end if;
+
+  -- 4. Store the new inventory. It is a function, so that even a dump without data has it.
   execute format(
     'create or replace function rdq._loaded_names() returns text[] language sql stable return %L::text[]',
-    array_remove(names, '_loaded_names') || '{_loaded_names}');
+    names || '{_loaded_names}');
 end
 $$;
 
--- Uncomment: clears the comments that the database has on today's private functions.
---
--- A private function is explained in the source, and should have no COMMENT in the database. But up to 0.5.0 it had
--- one, and prune.sql writes one when it retires a function, which a later version may bring back. CREATE OR REPLACE
--- keeps a comment, so it is removed here.
+-- Adopt runs: up to revision 7, redrives and purges had tables of their own. This moves their rows into rdq.run, and
+-- stores the ids of the tasks that an unfinished one has yet to handle. former_tables.sql then drops these tables.
 
 do $$
 declare
-  signature regprocedure;
+  old record;
+  run rdq.run;
+  unhandled bigint;
+  task_ids uuid[];
 begin
-  for signature in
-    select p.oid
-    from pg_proc p
-    where p.pronamespace = 'rdq'::regnamespace and left(p.proname, 1) = '_'
-      -- Written by this transaction or one of its savepoints, so it is not retired.
-      and age(p.xmin) <= age(pg_current_xact_id()::xid)
-      -- Leave out an application's function that the caller wrote earlier in this transaction. begin.sql lists these in
-      -- rdq.rows_before. The front of a cluster does not run begin.sql, so the setting may be missing.
-      and concat(p.oid, p.ctid) not in (select unnest(nullif(current_setting('rdq.rows_before', true), '')::text[]))
-      and obj_description(p.oid, 'pg_proc') is not null
-  loop
-    execute format('comment on routine %s is null', signature);
-  end loop;
-end
-$$;
-
--- Prune: removes the private functions that this version no longer has.
---
--- All files have been loaded in this transaction, so a private function that was not replaced belongs to an older
--- version. A call that is under way may still need it. So it only gets the comment "Retired at" now, and is dropped by
--- an upgrade that comes at least an hour later. Public functions stay, and so do an application's.
-
-do $$
-declare
-  -- In an upgrade from 0.1, all tables are locked, so no call is under way. Old functions are dropped at once, public
-  -- ones too if they have a successor of the same name, because a call could be ambiguous between the two.
-  from_0_1 constant boolean := current_setting('rdq.version_before') like '0.1.%';
-  stale record;
-  gone text[];
-begin
-  for stale in
-    select
-      p.oid::regprocedure as signature,
-      substring(obj_description(p.oid, 'pg_proc') from '^Retired at ([0-9]+)')::bigint as retired_at
-    from pg_proc p
-    where p.pronamespace = 'rdq'::regnamespace
-      -- Its row in pg_proc is older than this transaction and its savepoints, so this upgrade has not replaced it.
-      and age(p.xmin) > age(pg_current_xact_id()::xid)
-      and (left(p.proname, 1) = '_' and p.oid = any (array(select rdq._own_routines())) or from_0_1 and exists (
-        select
-        from pg_proc n
-        where n.pronamespace = p.pronamespace and n.proname = p.proname and age(n.xmin) <= age(pg_current_xact_id()::xid)
-      ))
-  loop
-    if from_0_1 or to_timestamp(stale.retired_at) < now() - interval '1 hour' then
-      gone := gone || stale.signature::text;
-    elsif stale.retired_at is null then
-      execute format('comment on routine %s is %L', stale.signature,
-        format('Retired at %s (Unix time); a later upgrade drops it.', extract(epoch from now())::bigint));
-    end if;
-  end loop;
-  -- All in one statement, because they may depend on each other.
-  if gone is not null then
-    execute 'drop routine ' || array_to_string(gone, ', ');
-  end if;
-end
-$$;
-
--- From 0.1: roles keep what they could do in 0.1.0.
-
-do $$
-declare
-  lost record;
-begin
-  if current_setting('rdq.version_before') not like '0.1.%' then
+  if to_regclass('rdq.redrive_run') is null then
     return;
   end if;
-  -- In 0.1.0 a viewer could read payloads. Today that needs the capability inspector.
-  perform rdq.grant_access(r.rolname, 'inspector', a.queues)
-  from rdq.access a
-  join pg_roles r on r.oid = rdq._stored_role(a.role, a.role_oid, a.rolname, a.stamp, a.xmin)
-  where a.capability = 'viewer' and r.rolname <> current_user;
-  -- The upgrade has dropped the views of 0.1.0, and the functions that have gained parameters or columns. Grant again
-  -- what begin.sql has noted of their privileges.
-  for lost in
-    select g.*, o.object
-    from jsonb_to_recordset(current_setting('rdq.grants_before')::jsonb) g (name name, privilege text, grantee oid, is_grantable boolean)
-    join (
-      select c.relname, 'select', 'table ' || c.oid::regclass from pg_class c where c.relnamespace = 'rdq'::regnamespace
-      union all
-      select p.proname, 'execute', 'routine ' || p.oid::regprocedure from pg_proc p where p.pronamespace = 'rdq'::regnamespace
-    ) o (name, privilege, object) using (name, privilege)
-    where g.grantee in (select r.oid from pg_roles r where r.rolname <> current_user)
+  for old in
+    with
+      redrive as (delete from rdq.redrive_run r returning r.*),
+      purge as (delete from rdq.purge_run p returning p.*)
+    select r.cursor_at, r.cursor_id, to_jsonb(r) || jsonb_build_object(
+      'run_id', r.redrive_id, 'verb', 'redrive', 'done', r.sent, 'edit', r.filter -> 'edit',
+      'skipped_why', jsonb_strip_nulls(jsonb_build_object(
+        'key_held', nullif(r.key_held, 0), 'no_span', nullif(r.no_span, 0), 'changed', nullif(r.no_longer_dead, 0))),
+      'window_name', case when w.growth is not null then 'slow start' when r.canary > 0 then 'canary' end,
+      'window_first', case when w.growth is not null then 10 else nullif(r.canary, 0) end, 'window_growth', w.growth,
+      'is_open', w.growth is null and r.phase = 'REST', 'in_order', w.in_order is true,
+      'halts_early', f.redrive_id is not null,
+      'round_began_at', coalesce(w.began_at, '-infinity'),
+      'round_sent', r.sent - coalesce(w.sent_before - w.repeated, 0),
+      'round_succeeded', r.succeeded - r.succeeded_before, 'round_died', r.died - r.died_before,
+      'round_cancelled', r.cancelled - coalesce(w.cancelled_before, 0), 'max_backlog', 10
+    ) as fields
+    from redrive r
+    left join rdq.redrive_round w on w.redrive_id = r.redrive_id
+    left join rdq.fail_fast f on f.redrive_id = r.redrive_id
+    union all
+    select '-infinity', '00000000-0000-0000-0000-000000000000', to_jsonb(p)
+      || jsonb_build_object('run_id', p.purge_id, 'verb', 'purge', 'done', p.purged, 'settled_at', p.finished_at)
+    from purge p
   loop
-    execute format('grant %s on %s to %s%s', lost.privilege, lost.object, lost.grantee::regrole,
-      case when lost.is_grantable then ' with grant option' end);
+    -- 1. Build the run.
+    run := jsonb_populate_record(rdq._new_run(null, null), old.fields);
+    run.states := '{dead}';
+    run.is_listed := run.filter ? 'selection' and run.filter - '{selection,edit,queue}'::text[] = '{}';
+    run.patch := (select s.patch from rdq.selection s where s.selection_id = run.run_id);
+    unhandled := run.matched - run.done - rdq._sum(run.skipped_why);
+
+    -- 2. List what an unfinished one has yet to handle. It kept no list, but a cursor: the dead_at and id of the last
+    -- letter that it had handled. So take the letters after that, and those that it has passed over.
+    if run.finished_at is null then
+      task_ids := array(
+        select d.task_id
+        from (
+          select d.task_id, d.dead_at
+          from rdq._dead_matching(rdq._criteria(run), run.queues) d
+          where not run.filter ? 'selection'
+          union all
+          select d.task_id, d.dead_at
+          from rdq.selected s
+          join rdq.dead d on (d.task_id, d.dead_at) = (s.task_id, s.dead_at)
+          where s.selection_id = run.run_id
+        ) d
+        where (d.dead_at, d.task_id) > (old.cursor_at, old.cursor_id)
+          or d.task_id in (select p.task_id from rdq.redrive_passed p where p.redrive_id = run.run_id)
+        order by d.dead_at, d.task_id
+        limit greatest(unhandled, 0)
+      );
+      unhandled := unhandled - cardinality(task_ids);
+      perform rdq._add_batch(run.run_id, 0, 'dead', task_ids);
+      perform rdq._add_batch(run.run_id, rdq._end_place(run.run_id, at_front => run.in_order), 'again', array(
+        select p.task_id from rdq.redrive_repeat p where p.redrive_id = run.run_id order by p.failed_at, p.task_id
+      ));
+      perform rdq._add_batch(
+        run.run_id, 0, 'dead', array(select o.task_id from rdq.redriven o where o.redrive_id = run.run_id), 'done');
+      insert into rdq.run_edit (run_id, task_id, edit)
+      select run.run_id, s.task_id, rdq._as_jsonb(s.payload)
+      from rdq.selected s
+      where s.selection_id = run.run_id and s.payload is not null;
+    end if;
+
+    -- 3. Count as changed what it has neither handled nor can find.
+    if unhandled > 0 and (run.finished_at is null or run.state = 'DONE') then
+      run.skipped_why := run.skipped_why
+        || jsonb_build_object('changed', coalesce((run.skipped_why -> 'changed')::bigint, 0) + unhandled);
+    end if;
+    run.filter := run.filter - '{selection,edit}'::text[];
+    insert into rdq.run select run.*;
   end loop;
 end
 $$;
 
--- Finish: refuses a downgrade, takes over the runs of earlier revisions, and sets the privileges on what has been
--- loaded.
+-- Up to revision 40, a redrive could begin with a trial, its canary. An unfinished one goes on with slow start.
+update rdq.run r
+set
+  (window_first, window_growth, is_open, in_order, halt_min) = (
+    select s.window_first, s.window_growth, s.is_open, s.in_order, s.halt_min
+    from rdq._suited_to(rdq._with_slow_start(r), array(
+      select r.filter ->> 'queue' union select a.queue from rdq.audit a where a.redrive_id = r.run_id
+    )) s
+  ),
+  window_name = 'slow start',
+  max_backlog = greatest(r.max_backlog, 10),
+  state_code = case r.state_code
+    when 'trial_failed' then 'too_many_failing'
+    else nullif(r.state_code, 'trial_cancelled')
+  end
+where r.settled_at is null and r.finished_at is null and r.window_name = 'canary';
+
+-- Adopt incidents: up to revision 12, outages and their recoveries had other tables. This moves their rows into
+-- rdq.incident_record, and leaves notes in rdq.outcome from which the next tick learns of their tasks.
+-- former_tables.sql then drops these tables.
+
+do $$
+declare
+  name text collate "C";
+  task_ids uuid[];
+  kinds text[];
+  senders uuid[];
+begin
+  if to_regclass('rdq.redrive_run') is null then
+    return;
+  end if;
+  for name in
+    select t.queue from rdq.told_cause t union select i.queue from rdq.incident i union select r.queue from rdq.recovery r
+    union select m.queue from rdq.recoverable m union select i.queue from rdq.recovery_inbox i
+    union select s.queue from rdq.event_target s where exists (select from rdq.outbox o where o.queue = s.queue and o.setting = 'candidate')
+  loop
+    -- 0.3.0 kept only what it had announced, in rdq.incident. Copy that to rdq.told_cause, which is converted below.
+    insert into rdq.told_cause (queue, fingerprint, lane_id, lane, cause, handler, task_id, failed_at)
+    select name, i.fingerprint, rdq._lane_id(name, coalesce(t.lane, '')), t.lane, i.fingerprint, t.handler, t.id, i.seen_at
+    from rdq.incident i join rdq.task t on t.id = i.task_id where i.queue = name
+    on conflict do nothing;
+    insert into rdq.key_end (queue, at, key_hash, created_at)
+    -- For each dedupe key that has several ended tasks, record the newest, so that recovery does not resend older ones.
+    select name, (array_agg(s.at order by t.created_at desc))[1], substr(rdq._key_hash(t.dedupe_key), 1, 8), max(t.created_at)
+    from rdq.task t
+    cross join lateral rdq._last_start(t.id, t.created_at) s (at)
+    where t.queue = name and t.dedupe_key is not null and not exists (select from rdq.dedupe k where k.task_id = t.id)
+      and not exists (select from rdq.dead d where d.task_id = t.id and not rdq._may_supersede(d.reason))
+      and exists (select from rdq.recoverable m where m.queue = name and (select k.dedupe_key > '' from rdq.task k where k.id = m.task_id))
+    group by t.dedupe_key
+    having count(*) > 1;
+    with
+      member as (delete from rdq.recoverable m where m.queue = name returning m.*),
+      inbox as (delete from rdq.recovery_inbox i where i.queue = name returning i.*),
+      candidate as (delete from rdq.outbox o where o.queue = name and o.setting = 'candidate' returning o.event)
+    select array_agg(n.task_id), array_agg(n.kind), array_agg(n.sender) filter (where n.sender is not null) into task_ids, kinds, senders
+    from (
+      select m.task_id, coalesce((select 'ADOPTED' from rdq.recovery r where r.recovery_id = m.recovery_id), 'MOVED'), null from member m
+      union all select i.task_id, case when i.has_died then 'MOVED' else 'ADOPTED' end, i.recovery_id from inbox i
+      union all select (c.event ->> 'task_id')::uuid, c.event ->> 'dead_reason', null from candidate c
+      union all select o.task_id, 'ADOPTED', o.recovery_id
+      from rdq.recovery r join rdq.redriven o on o.recovery_id = r.recovery_id and o.outcome is null where r.queue = name
+    ) n (task_id, kind, sender);
+    perform rdq._note_again(name, n.kind, array_agg(n.task_id)) from unnest(task_ids, kinds) n (task_id, kind) group by n.kind;
+    with
+      kind as (delete from rdq.incident i where i.queue = name returning i.*),
+      told as (
+        delete from rdq.told_cause t where t.queue = name
+        returning t.*, rdq._destination(name, case when t.lane is not null then t.lane_id end, t.handler) as destination
+      ),
+      recovery as (delete from rdq.recovery r where r.queue = name returning r.*),
+      stream as (
+        insert into rdq.probe_stream (stream_id, queue, paused_until, probe_at, failures)
+        select r.recovery_id, name, now(), now(), r.rests from recovery r where r.state <> 'RESTING'
+        on conflict do nothing
+      )
+    insert into rdq.incident_record (
+      incident_id, queue, fingerprint, destination, lane, handler, error_type, message, cause, task_id, began_at, failed_at, reported_at,
+      expires_at, healed_at, announced, announced_at, review_at, resolved_at, relapses, state, stream_id, run_id, probe_at, down_at,
+      probes, delivered, given_up, lost, unparked
+    )
+    select
+      rdq._incident_id(destination, fingerprint), name, fingerprint, destination, coalesce(r.lane, t.lane), handler,
+      coalesce(r.error_type, t.error_type), t.message, coalesce(t.cause, fingerprint), t.task_id, least(r.began_at, t.began_at),
+      greatest(r.failed_at, t.failed_at), greatest(r.failed_at, t.failed_at), now() + interval '24 hours', t.works_at, array(
+        select k.kind from kind k where k.fingerprint = t.fingerprint and k.lane = coalesce(t.lane, '')
+        union all select 'recovery_gave_up' where r.has_told_giving_up
+      ),
+      case when t.ended_at is null then t.told_at end, case when t.ended_at is null then t.told_at end, t.ended_at, coalesce(t.relapses, 0),
+      nullif(r.state, 'RESTING'), case when r.state <> 'RESTING' then r.recovery_id end, r.run_id, now(), r.refused_at,
+      coalesce(r.probes, 0),
+      greatest(r.sent - coalesce(cardinality(array_positions(senders, r.recovery_id)), 0), 0),
+      coalesce(r.given_up, 0), coalesce(r.lost, 0), coalesce(r.unparked, 0)
+    from told t
+    full join recovery r using (destination, fingerprint, handler)
+    on conflict do nothing;
+    perform rdq._set_named(array(
+      select i.incident_id from rdq.incident_record i where i.queue = name and i.announced_at is not null
+    ));
+  end loop;
+  -- These revisions wrote no notes into rdq.outcome. Write some for each queue's latest tasks, so that the first tick
+  -- learns what has been failing.
+  perform rdq._note_again(q.queue, 'SEEN', (rdq._latest_tasks(q.queue, '-infinity', 200)).task_ids)
+  from rdq.queue q
+  where nullif(current_setting('rdq.revision_before'), '')::integer <= 12;
+end
+$$;
+
+-- Finish: refuses a downgrade, and sets the privileges on what has been loaded.
 
 comment on schema rdq is 'Retries and dead letters. To see what is wrong, find out why, and run it again:
 table rdq.causes;
@@ -52845,8 +52891,9 @@ select * from rdq.start_run(''redrive'', ''{"queue": "...", "cause": "..."}'');'
 
 do $$
 begin
-  -- _refresh_roles() looks at the privileges that a restore has left, so it must run before we change them.
-  perform rdq._refresh_roles(keeps_old => true);
+  perform rdq._restore_grants();
+  -- _refresh_roles() looks at the privileges that a restore has left, so it must run before we add to them.
+  perform rdq._refresh_roles();
   perform rdq._close_to_public();
 end
 $$;
@@ -52858,15 +52905,11 @@ grant select on rdq.horizon_era, rdq.horizon_time to public;
 
 do $$
 declare
-  version_before constant text := nullif(current_setting('rdq.version_before'), '');
+  revision_before constant integer := nullif(current_setting('rdq.revision_before'), '');
   inherited record;
 begin
-  -- Refuse a downgrade. Versions are compared as arrays of integers; 1.0.dev1 becomes 1.0.-1.1.0, which is below 1.0.0.
-  if string_to_array(replace(version_before, 'dev', '-1.') || '.0', '.')::integer[]
-    > string_to_array(replace(rdq.version(), 'dev', '-1.') || '.0', '.')::integer[]
-  then
-    raise 'the schema rdq has %, these files only revision %',
-      case when starts_with(version_before, '0.2.') then 'revision ' || substr(version_before, 5) else 'version ' || version_before end, rdq.revision();
+  if revision_before > rdq.revision() then
+    raise 'the schema rdq has revision %, these files only revision %', revision_before, rdq.revision();
   end if;
 
   -- Revoke what ALTER DEFAULT PRIVILEGES has granted on rdq's tables. Such defaults are meant for the application's
@@ -52878,7 +52921,7 @@ begin
     cross join aclexplode(d.defaclacl) a
     join pg_class c on c.relowner = d.defaclrole and c.oid = any (array(select rdq._own_relations()))
     where d.defaclnamespace = 0 and d.defaclobjtype = 'r' and a.grantee not in (0, c.relowner)
-      and (c.relkind = 'r' or left(c.relname, 1) = '_' or version_before is null)
+      and (c.relkind = 'r' or left(c.relname, 1) = '_' or revision_before is null)
       and a.grantee in (select g.grantee from aclexplode(c.relacl) g)
     group by a.grantee
   loop
@@ -52897,22 +52940,69 @@ begin
     execute format('revoke usage, update on rdq.horizon_era, rdq.horizon_time from %s cascade', inherited.role);
   end loop;
 
+  -- In 0.1.0 a viewer could read payloads. Today that needs the capability inspector.
+  perform rdq.grant_access(g.role, 'inspector', g.queues)
+  from rdq.grants g
+  where revision_before = 0 and g.capability = 'viewer' and g.role <> current_user;
   -- Roles that have access already get what this version has added to their capabilities.
   perform rdq._grant(r.rolname, a.capability)
   from rdq.access a
   join pg_roles r on r.oid = rdq._stored_role(a.role, a.role_oid, a.rolname, a.stamp, a.xmin);
-  perform rdq._extend_table_grants(substring(version_before from '^0[.]2[.]([0-9]+)$')::integer);
-  perform rdq._extend_sequence_grants(), rdq._extend_handler_grants();
+  perform rdq._refresh_roles();  -- notes that they have these functions
+  perform rdq._extend_table_grants(revision_before), rdq._extend_sequence_grants(), rdq._extend_handler_grants();
   perform rdq._warn_of_missing_capabilities(), rdq._warn_of_schema();
 
-  perform rdq._adopt_runs(), rdq._adopt_incidents();
-  -- Revisions up to 12 wrote no notes into rdq.outcome. Write some for each queue's latest tasks, so that the first
-  -- tick learns what has been failing.
-  perform rdq._note_again(q.queue, 'SEEN', (rdq._latest_tasks(q.queue, '-infinity', 200)).task_ids)
-  from rdq.queue q
-  where version_before ~ '^0[.](1|2[.]([0-9]|1[0-2]))([.]|$)';
   perform rdq._set_up_citus();
   perform set_config(s.key, s.value, true) from jsonb_each_text(current_setting('rdq.citus_before')::jsonb) s;
+end
+$$;
+
+-- Former tables: drops the tables that early steps create, and whose rows adopt_runs.sql and adopt_incidents.sql have
+-- moved. A step could not drop them, because all steps run before the functions that the adoption needs are loaded.
+--
+-- Each tick of 0.8.0 reads these tables, and gives up on a lock after two seconds. So this file comes last, and ticks
+-- wait only for the commit.
+
+do $$
+declare
+  has_rows boolean := false;
+begin
+  -- Once they are gone, an application may take a name such as "incident", but hardly these.
+  if coalesce(to_regclass('rdq.redrive_run'), to_regclass('rdq.redrive_round'), to_regclass('rdq.told_cause')) is null
+  then
+    return;
+  end if;
+
+  -- A tick reads rdq.upkeep_fault before anything else. So once we have that table, none is about to read the others.
+  -- The timeout is below that of a tick, and below the default of deadlock_timeout.
+  perform set_config('lock_timeout', '800ms', true);
+  lock table rdq.upkeep_fault in access exclusive mode;
+  perform set_config('lock_timeout', '100ms', true);
+
+  -- The other six hold only details of these runs.
+  if to_regclass('rdq.redrive_run') is not null then
+    lock table rdq.redrive_run, rdq.purge_run, rdq.incident, rdq.told_cause, rdq.recovery, rdq.recoverable,
+      rdq.recovery_inbox;
+    has_rows := exists (
+      select from rdq.redrive_run union all select from rdq.purge_run union all select from rdq.incident
+      union all select from rdq.told_cause union all select from rdq.recovery union all select from rdq.recoverable
+      union all select from rdq.recovery_inbox
+    );
+  end if;
+  if has_rows then
+    raise object_not_in_prerequisite_state using
+      message = 'a client of a release before 0.5.0 has begun a run or a recovery during the upgrade',
+      hint = 'Stop it, and upgrade again.';
+  end if;
+
+  drop table if exists
+    rdq.redrive_run, rdq.redrive_passed, rdq.redrive_round, rdq.redrive_repeat, rdq.fail_fast, rdq.purge_run,
+    rdq.selection, rdq.selected, rdq.incident, rdq.told_cause, rdq.recovery, rdq.recoverable, rdq.recovery_inbox;
+exception when lock_not_available then
+  raise lock_not_available using
+    message = 'rdq.upkeep_fault was in use',
+    hint = 'Another session has kept a lock on it. Try again when its transaction has ended.',
+    table = 'upkeep_fault';
 end
 $$;
 $rdq_files$;

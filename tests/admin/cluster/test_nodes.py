@@ -370,7 +370,8 @@ def test_a_drain_refuses_a_node_to_which_a_producer_could_not_submit(pair):
 
 
 def test_the_doctor_does_not_advise_to_resume_what_a_drain_has_paused(db):
-    db.execute("select rdq.create_queue('q'), rdq._pause_for_drain('old:5432', 'q', null)")
+    db.execute("select rdq.create_queue('q')")
+    db.execute("select rdq._set_pause('q', true, rdq._drain_reason('old:5432'))")
     db.execute("update rdq.queue set paused_at = paused_at - interval '2 days'")
     [(advice,)] = db.execute("select advice from rdq.doctor() where subject = 'q'").fetchall()
     assert "in a shell: rdq-runner doctor --all-nodes" in advice
