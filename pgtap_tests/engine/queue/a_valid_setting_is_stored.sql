@@ -47,6 +47,9 @@ insert into sample values
   ('breaker', '{}', '{"share": 0.5, "sample": 20, "cooldown": "00:00:30", "cap": "00:10:00", "probes": 1}'),
   ('on_dead', '{"queue": "altered", "handler": "h"}', '{"queue": "altered", "handler": "h"}'),
   ('on_event', '{"queue": "altered", "handler": "h", "console_url": null}', '{"queue": "altered", "handler": "h"}'),
+  ('dedupe_while', '"waiting"', '"waiting"'),
+  ('recover', 'false', 'null'),
+  ('handlers', '{"h": {"max_attempts": 3}}', '{"h": {"max_attempts": 3}}'),
   ('notify', 'false', 'false');
 
 select plan(2 * count(*)::integer + 1) from sample;
