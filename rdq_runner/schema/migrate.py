@@ -108,8 +108,10 @@ def migrate(
     with closing(conninfo.connect(dsn)) as db, naming_the_owner(db):
         db.add_notice_handler(lambda notice: report(f"warning: {notice.message_primary}"))
         migration = _Migration(dsn, db, lock_timeout_seconds, wait_seconds, report, reload)
-        while (result := migration.advance()) is None:
+        while (result := migration.commit(migration.advance)) is None:
             pass
+        if migration.has_former_tables():
+            migration.commit(migration.drop_former_tables)
         return result
 
 
@@ -124,14 +126,14 @@ class _Migration:
     steps: list[Step] = field(default_factory=schema_files.steps)
     applied: list[str] = field(default_factory=list)
 
-    def advance(self) -> MigrationReport | None:
-        """Commit the next transaction, and return the report if it was the last one."""
+    def commit[T](self, change: Callable[[Bookkeeping], T]) -> T:
+        """Make a change in a transaction of its own, and try again while a lock is in its way."""
         deadline = time.monotonic() + self.lock_seconds
         while True:
             done = list(self.applied)
             try:
                 with self.db.transaction():
-                    return self._next(self._take_turn())
+                    return change(self._take_turn())
             except (errors.LockNotAvailable, errors.InternalError_) as error:
                 # When two sessions change the same row of the catalogue, PostgreSQL does not let
                 # one wait, but raises an internal error.
@@ -189,7 +191,8 @@ class _Migration:
         records.lock_out_yoyo()
         return records
 
-    def _next(self, records: Bookkeeping) -> MigrationReport | None:
+    def advance(self, records: Bookkeeping) -> MigrationReport | None:
+        """Apply the next step, or else load the functions and return the report."""
         tables = {name for (name,) in self.db.execute(_TABLES)}
         if not tables & _created(self.steps):
             self._begin_anew(records, is_front="spread" in tables)
@@ -208,11 +211,13 @@ class _Migration:
                 " left and may hold tasks; nothing was changed. Restore rdq from a backup. To give"
                 " up its tasks instead, run rdq-runner uninstall, and then migrate"
             )
-        if pending and not pending[0].is_base and revision >= schema_files.last_release():
+        is_beside_work = revision >= schema_files.last_release()
+        if pending and not pending[0].is_base and is_beside_work:
             self._apply_alone(pending[0])
             records.record(pending[:1])
             return None
         if pending or self.reload or not records.has_functions():
+            self._set("rdq.keeps_former_tables", "on" if is_beside_work else "off")
             with self._changing([table for step in pending for table in step.tables], True):
                 if pending:
                     self.report(f"applying steps {pending[0].id} to {pending[-1].id}")
@@ -232,6 +237,18 @@ class _Migration:
                 )
         records.record(step for step in steps if step in pending or not hashes.get(step.id))
         return self._result(version, [s.id for s in steps if _is_edited(s, hashes.get(s.id))])
+
+    def has_former_tables(self) -> bool:
+        """Whether a load has kept them, and this role may drop them."""
+        if installed_revision(self.db) != REVISION or not self._value(_HAS_RIGHTS_OF_OWNER):
+            return False
+        return bool(self._value("select rdq._former_tables() <> '{}'"))
+
+    def drop_former_tables(self, _: Bookkeeping) -> None:
+        """Drop them once the ticks that are under way, which hold rdq.upkeep_fault, have ended."""
+        with self._changing(["upkeep_fault", *schema_files.former_tables()], False):
+            name = schema_files.FORMER_TABLES
+            self._run(f"sql/{name}", schema_files.text(name))
 
     def _begin_anew(self, records: Bookkeeping, is_front: bool) -> None:
         """Prepare for an installation, where none of rdq's tables is there."""

@@ -14,6 +14,8 @@ MIGRATIONS = FOLDER / "migrations"
 BEGIN: Final = "upgrade/begin.sql"
 """Comes first in every transaction that changes the schema. It states the rules for steps."""
 
+FORMER_TABLES: Final = "upgrade/former_tables.sql"
+
 
 def _has_relation(name: str) -> str:
     return f"to_regclass('rdq.{name}') is not null"
@@ -97,8 +99,8 @@ def last_release() -> int:
 
 def former_tables() -> set[str]:
     """Return the tables that steps create, and that each installation drops in the end."""
-    statement = text("upgrade/former_tables.sql").partition("drop table")[2].partition(";")[0]
-    return set(re.findall(r"rdq\.(\w+)", statement))
+    body = text("base/own.sql").partition("function rdq._former_tables()")[2]
+    return set(re.findall(r"\w+", body.partition("{")[2].partition("}")[0]))
 
 
 def objects() -> set[tuple[str, str]]:

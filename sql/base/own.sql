@@ -52,6 +52,23 @@ begin
 end
 $$;
 
+-- Returns those tables of early steps that an upgrade has yet to drop (upgrade/former_tables.sql).
+create or replace function rdq._former_tables() returns regclass[]
+language sql stable
+as $$
+  select array(
+    select c.oid::regclass
+    from pg_catalog.pg_class c
+    where c.relnamespace = 'rdq'::regnamespace and c.relname = any ('{
+        redrive_run, redrive_passed, redrive_round, redrive_repeat, fail_fast, purge_run, selection, selected,
+        incident, told_cause, recovery, recoverable, recovery_inbox
+      }')
+      -- Once they are gone, an application may take a name such as "incident", but hardly one of these.
+      and coalesce(to_regclass('rdq.redrive_run'), to_regclass('rdq.redrive_round'), to_regclass('rdq.told_cause'))
+        is not null
+  )
+$$;
+
 -- Returns what revisions up to 34 may have left, since those kept no inventory: views and types, public routines with
 -- the number of their parameters, and private routines.
 create or replace function rdq._former_names() returns text[]

@@ -13,8 +13,8 @@
 --                        name; prune.sql keeps the old one for a while.
 --   languages stay       A statement looks up a function's language and "security definer" once, but may read its body
 --                        later. So such a function changes neither under its name.
---   the upgrade yields   It takes its locks before it changes anything, and never waits for long in a lock's queue
---                        while it holds a lock that blocks a call.
+--   the upgrade yields   It takes all its locks before it changes anything, and never waits in a lock's queue while it
+--                        holds a lock that blocks a call.
 --
 -- The caller says what it will change, in two settings: rdq.upgrade_tables lists the tables that its steps alter or
 -- index, and rdq.upgrade_functions is on if it loads the functions. Later files find the revision that the schema had
@@ -126,7 +126,10 @@ declare
     loads_functions and nullif(current_setting('rdq.revision_before'), '')::integer < last_release;
   -- The tables to lock exclusively. As few as possible: a call that waits for us at one table may hold another that we
   -- need, and then we have to begin again.
-  tables constant name[] := current_setting('rdq.upgrade_tables');
+  tables constant name[] := current_setting('rdq.upgrade_tables')::name[] || case
+    -- For former_tables.sql. Whoever reads those tables begins with this one.
+    when loads_functions and current_setting('rdq.keeps_former_tables', true) is distinct from 'on' then '{redrive_run}'
+  end::name[];
   timeout constant interval := current_setting('lock_timeout');
   last_deadline constant timestamptz := clock_timestamp() + 12 * timeout;
   deadline timestamptz := clock_timestamp() + timeout;

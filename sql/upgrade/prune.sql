@@ -32,21 +32,23 @@ as $$
   ) o (classid, objid, bare_name, name, writer, row_version)
 $$;
 
--- Drops routines and views. Refuses (2BP01) if other objects depend on them, and names all of these.
+-- Drops routines and views. Refuses (2BP01) if other objects depend on them or on the former tables, and names all of
+-- these.
 create or replace function rdq._drop_objects(routines oid[], views oid[]) returns void
 language plpgsql
 set search_path = pg_catalog, pg_temp
 as $$
 declare
+  relations constant oid[] := views || rdq._former_tables()::oid[];
   dependents text;
   command text;
 begin
   with doomed (classid, objid) as (
     select 'pg_proc'::regclass, unnest(routines)
     union all
-    select 'pg_class'::regclass, unnest(views)
+    select 'pg_class'::regclass, unnest(relations)
     union all
-    select 'pg_type'::regclass, unnest(array[t.oid, t.typarray]) from pg_type t where t.typrelid = any (views)
+    select 'pg_type'::regclass, unnest(array[t.oid, t.typarray]) from pg_type t where t.typrelid = any (relations)
   )
   select string_agg(distinct format('%s depends on %s',
     pg_describe_object(dependent.classid, dependent.objid, 0), pg_describe_object(o.classid, o.objid, 0)), E'\n')
@@ -58,10 +60,14 @@ begin
   cross join lateral (
     select case when r.oid is null then d.classid else 'pg_class'::regclass end, coalesce(r.ev_class, d.objid)
   ) dependent (classid, objid)
-  where (dependent.classid, dependent.objid) not in (table doomed);
+  where (dependent.classid, dependent.objid) not in (table doomed)
+    -- A table's own constraints go with it.
+    and not exists (
+      select from pg_constraint k where (k.tableoid, k.oid) = (d.classid, d.objid) and k.conrelid = any (relations)
+    );
   if dependents is not null then
     raise dependent_objects_still_exist using
-      message = 'objects of yours depend on functions or views that this upgrade drops',
+      message = 'objects of yours depend on what this upgrade drops',
       detail = dependents,
       hint = 'Drop them, upgrade, and create them again. The changelog has the successor of each name.';
   end if;

@@ -563,6 +563,7 @@ create view app.open_redrives as select redrive_id from rdq.redrives;
 create view app.causes as select * from rdq.dead_letter_groups('a.b');
 create function app.purges() returns setof rdq.purges language sql as 'table rdq.purges';
 create function app.resume() returns void begin atomic select rdq.resume_queue('a-b'); end;
+create view app.old_runs as select state from rdq.redrive_run;
 create view app.unharmed as select * from rdq.queues"""
 
 
@@ -576,10 +577,11 @@ def test_all_that_a_user_has_built_on_a_dropped_object_is_named_and_nothing_chan
     with pytest.raises((psycopg.Error, AssertionError)) as refusal:
         upgrade(old)
     named = {*re.findall(r"app\.(\w+)", str(refusal.value))}
-    assert named == {"open_redrives", "causes", "purges", "resume"}
+    assert named == {"open_redrives", "old_runs", "causes", "purges", "resume"}
     assert (dump(old), rows(old)) == before
 
-    execute(old, "drop view app.open_redrives, app.causes; drop function app.purges, app.resume")
+    execute(old, "drop view app.open_redrives, app.old_runs, app.causes")
+    execute(old, "drop function app.purges, app.resume")
     upgrade(old)
     assert execute(old, "select queue from app.unharmed")
 
@@ -607,6 +609,17 @@ def test_an_application_may_take_a_name_that_an_upgrade_has_freed(new, ask):
     migrate(new, reload=True)
     assert ask("select rdq.cancel_purge(null, null), count(*) from rdq.incident") == [(1, 0)]
     assert ask("select run_id from rdq.redrives")
+
+
+@pytest.mark.parametrize("commit", [LATEST])
+def test_the_next_migration_drops_the_tables_that_a_reader_has_kept(old):
+    with psycopg.connect(old) as backup:
+        backup.execute("select from rdq.selection")
+        with pytest.raises(MigrationError, match=r"rdq\.selection was in use"):
+            migrate(old, lock_timeout_seconds=0.1)
+    assert execute(old, "select rdq.revision(), problems from rdq.tick()") == [(REVISION, None)]
+    migrate(old)
+    assert rows(old).keys() & {*ADOPTED, *INCIDENTS} == set()
 
 
 @pytest.mark.parametrize("commit", [LATEST])

@@ -39,7 +39,9 @@ TURNS = 11
 FEW_TURNS = 2
 PHASE_SECONDS = 4 * LONGEST_SECONDS
 YIELDED = "Another session has kept a lock on it. Try again"
-POSTPONED = re.compile(r"canceling statement due to lock timeout \(55P03\)")
+POSTPONED = re.compile(
+    r"canceling statement due to lock timeout \(55P03\)|upgrade: relation \S+ does not exist"
+)
 HANDLERS = """
 from rdq_runner import Handlers
 
@@ -307,6 +309,7 @@ def test_no_client_of_the_release_notices_an_upgrade(old_site, release_of, upgra
         problems += [line for line in api.log.splitlines() if '"level": "info"' not in line]
 
     # One transaction keeps its tables locked. If that takes long, a tick leaves a part to the next.
+    # And a tick that has waited for it misses the tables that it has dropped.
     if upgrade is not with_the_command:
         problems = [problem for problem in problems if not POSTPONED.search(problem)]
     assert problems == []

@@ -281,10 +281,10 @@ class Session:
         self.execute(
             """
             with o (options) as (select '{"reason": "test", "slow_start": false}'::jsonb)
-            select rdq._start(jsonb_populate_record(rdq._requested(
+            select rdq._start(rdq._requested(
               'redrive', jsonb_build_object('queue', 'q', 'handler', %s::text, 'states', 'dead'),
               o.options, null
-            ), '{"halt_at": null}'), o.options, null, null, 0)
+            ), o.options, null, null, 0)
             from o
             """,
             handler,
