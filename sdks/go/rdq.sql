@@ -46,8 +46,8 @@ begin
 --                        name; prune.sql keeps the old one for a while.
 --   languages stay       A statement looks up a function's language and "security definer" once, but may read its body
 --                        later. So such a function changes neither under its name.
---   the upgrade yields   It takes its locks before it changes anything, and never waits for long in a lock's queue
---                        while it holds a lock that blocks a call.
+--   the upgrade yields   It takes all its locks before it changes anything, and never waits in a lock's queue while it
+--                        holds a lock that blocks a call.
 --
 -- The caller says what it will change, in two settings: rdq.upgrade_tables lists the tables that its steps alter or
 -- index, and rdq.upgrade_functions is on if it loads the functions. Later files find the revision that the schema had
@@ -159,7 +159,10 @@ declare
     loads_functions and nullif(current_setting('rdq.revision_before'), '')::integer < last_release;
   -- The tables to lock exclusively. As few as possible: a call that waits for us at one table may hold another that we
   -- need, and then we have to begin again.
-  tables constant name[] := current_setting('rdq.upgrade_tables');
+  tables constant name[] := current_setting('rdq.upgrade_tables')::name[] || case
+    -- For former_tables.sql. Whoever reads those tables begins with this one.
+    when loads_functions and current_setting('rdq.keeps_former_tables', true) is distinct from 'on' then '{redrive_run}'
+  end::name[];
   timeout constant interval := current_setting('lock_timeout');
   last_deadline constant timestamptz := clock_timestamp() + 12 * timeout;
   deadline timestamptz := clock_timestamp() + timeout;
@@ -2305,6 +2308,23 @@ begin
   execute format('revoke all on table %s from public',
     (select string_agg(o.oid::regclass::text, ', ') from rdq._own_relations() o (oid)));
 end
+$$;
+
+-- Returns those tables of early steps that an upgrade has yet to drop (upgrade/former_tables.sql).
+create or replace function rdq._former_tables() returns regclass[]
+language sql stable
+as $$
+  select array(
+    select c.oid::regclass
+    from pg_catalog.pg_class c
+    where c.relnamespace = 'rdq'::regnamespace and c.relname = any ('{
+        redrive_run, redrive_passed, redrive_round, redrive_repeat, fail_fast, purge_run, selection, selected,
+        incident, told_cause, recovery, recoverable, recovery_inbox
+      }')
+      -- Once they are gone, an application may take a name such as "incident", but hardly one of these.
+      and coalesce(to_regclass('rdq.redrive_run'), to_regclass('rdq.redrive_round'), to_regclass('rdq.told_cause'))
+        is not null
+  )
 $$;
 
 -- Returns what revisions up to 34 may have left, since those kept no inventory: views and types, public routines with
@@ -52560,21 +52580,23 @@ as $$
   ) o (classid, objid, bare_name, name, writer, row_version)
 $$;
 
--- Drops routines and views. Refuses (2BP01) if other objects depend on them, and names all of these.
+-- Drops routines and views. Refuses (2BP01) if other objects depend on them or on the former tables, and names all of
+-- these.
 create or replace function rdq._drop_objects(routines oid[], views oid[]) returns void
 language plpgsql
 set search_path = pg_catalog, pg_temp
 as $$
 declare
+  relations constant oid[] := views || rdq._former_tables()::oid[];
   dependents text;
   command text;
 begin
   with doomed (classid, objid) as (
     select 'pg_proc'::regclass, unnest(routines)
     union all
-    select 'pg_class'::regclass, unnest(views)
+    select 'pg_class'::regclass, unnest(relations)
     union all
-    select 'pg_type'::regclass, unnest(array[t.oid, t.typarray]) from pg_type t where t.typrelid = any (views)
+    select 'pg_type'::regclass, unnest(array[t.oid, t.typarray]) from pg_type t where t.typrelid = any (relations)
   )
   select string_agg(distinct format('%s depends on %s',
     pg_describe_object(dependent.classid, dependent.objid, 0), pg_describe_object(o.classid, o.objid, 0)), E'\n')
@@ -52586,10 +52608,14 @@ begin
   cross join lateral (
     select case when r.oid is null then d.classid else 'pg_class'::regclass end, coalesce(r.ev_class, d.objid)
   ) dependent (classid, objid)
-  where (dependent.classid, dependent.objid) not in (table doomed);
+  where (dependent.classid, dependent.objid) not in (table doomed)
+    -- A table's own constraints go with it.
+    and not exists (
+      select from pg_constraint k where (k.tableoid, k.oid) = (d.classid, d.objid) and k.conrelid = any (relations)
+    );
   if dependents is not null then
     raise dependent_objects_still_exist using
-      message = 'objects of yours depend on functions or views that this upgrade drops',
+      message = 'objects of yours depend on what this upgrade drops',
       detail = dependents,
       hint = 'Drop them, upgrade, and create them again. The changelog has the successor of each name.';
   end if;
@@ -52960,29 +52986,21 @@ $$;
 -- Former tables: drops the tables that early steps create, and whose rows adopt_runs.sql and adopt_incidents.sql have
 -- moved. A step could not drop them, because all steps run before the functions that the adoption needs are loaded.
 --
--- Each tick of 0.8.0 reads these tables, and gives up on a lock after two seconds. So this file comes last, and ticks
--- wait only for the commit.
+-- Each tick of 0.8.0 reads these tables. One that has waited for the drop reports a problem, once, and does its other
+-- work. To spare it that, "rdq-runner migrate" sets rdq.keeps_former_tables while it loads the functions, and runs this
+-- file afterwards.
 
 do $$
 declare
-  has_rows boolean := false;
+  former constant regclass[] := rdq._former_tables();
+  has_rows boolean;
 begin
-  -- Once they are gone, an application may take a name such as "incident", but hardly these.
-  if coalesce(to_regclass('rdq.redrive_run'), to_regclass('rdq.redrive_round'), to_regclass('rdq.told_cause')) is null
-  then
+  if former = '{}' or current_setting('rdq.keeps_former_tables', true) = 'on' then
     return;
   end if;
-
-  -- A tick reads rdq.upkeep_fault before anything else. So once we have that table, none is about to read the others.
-  -- The timeout is below that of a tick, and below the default of deadlock_timeout.
-  perform set_config('lock_timeout', '800ms', true);
-  lock table rdq.upkeep_fault in access exclusive mode;
-  perform set_config('lock_timeout', '100ms', true);
-
+  execute 'lock table ' || array_to_string(former, ', ');
   -- The other six hold only details of these runs.
   if to_regclass('rdq.redrive_run') is not null then
-    lock table rdq.redrive_run, rdq.purge_run, rdq.incident, rdq.told_cause, rdq.recovery, rdq.recoverable,
-      rdq.recovery_inbox;
     has_rows := exists (
       select from rdq.redrive_run union all select from rdq.purge_run union all select from rdq.incident
       union all select from rdq.told_cause union all select from rdq.recovery union all select from rdq.recoverable
@@ -52992,17 +53010,9 @@ begin
   if has_rows then
     raise object_not_in_prerequisite_state using
       message = 'a client of a release before 0.5.0 has begun a run or a recovery during the upgrade',
-      hint = 'Stop it, and upgrade again.';
+      hint = 'Stop it, and run: rdq-runner migrate --reload';
   end if;
-
-  drop table if exists
-    rdq.redrive_run, rdq.redrive_passed, rdq.redrive_round, rdq.redrive_repeat, rdq.fail_fast, rdq.purge_run,
-    rdq.selection, rdq.selected, rdq.incident, rdq.told_cause, rdq.recovery, rdq.recoverable, rdq.recovery_inbox;
-exception when lock_not_available then
-  raise lock_not_available using
-    message = 'rdq.upkeep_fault was in use',
-    hint = 'Another session has kept a lock on it. Try again when its transaction has ended.',
-    table = 'upkeep_fault';
+  execute 'drop table ' || array_to_string(former, ', ');
 end
 $$;
 $rdq_files$;
