@@ -160,7 +160,7 @@ class LanePause(LaneAction, kw_only=True):
 @route("GET", "/queues", {200: Page[QueueStats]})
 async def list_queues(call: Call) -> Page[QueueStats]:
     """Count the tasks of each queue. Ages are in seconds."""
-    return whole(QueueStats, await call.look(queries.queue_overview()))
+    return whole(QueueStats, await call.look(queries.QUEUE_COUNTS))
 
 
 @route("GET", "/queues/{queue}", {200: Queue})

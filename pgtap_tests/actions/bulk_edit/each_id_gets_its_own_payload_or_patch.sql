@@ -1,6 +1,6 @@
 begin;
 \ir ../../helpers/common.psql
-\ir ../../helpers/canary.psql
+\ir ../../helpers/failing_queue.psql
 \ir ../../helpers/orders.psql
 select plan(5);
 

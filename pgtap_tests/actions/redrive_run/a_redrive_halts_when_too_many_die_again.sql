@@ -1,6 +1,6 @@
 begin;
 \ir ../../helpers/common.psql
-\ir ../../helpers/canary.psql
+\ir ../../helpers/failing_queue.psql
 select plan(7);
 
 select pg_temp.die(100);

@@ -1,6 +1,6 @@
 begin isolation level read committed;
 \ir ../../helpers/common.psql
-\ir ../../helpers/canary.psql
+\ir ../../helpers/failing_queue.psql
 \ir ../../helpers/snoozes.psql
 select plan(13);
 

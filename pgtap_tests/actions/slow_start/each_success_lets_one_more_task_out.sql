@@ -1,7 +1,7 @@
 begin;
 \ir ../../helpers/common.psql
 \ir ../../helpers/time.psql
-\ir ../../helpers/canary.psql
+\ir ../../helpers/failing_queue.psql
 select plan(12);
 
 select pg_temp.die(100);

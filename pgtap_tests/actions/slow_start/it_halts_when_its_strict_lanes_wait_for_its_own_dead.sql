@@ -1,7 +1,7 @@
 begin;
 \ir ../../helpers/common.psql
 \ir ../../helpers/time.psql
-\ir ../../helpers/canary.psql
+\ir ../../helpers/failing_queue.psql
 select plan(5);
 
 select rdq.alter_queue('q', '{"lane_order": "strict"}');

@@ -1,7 +1,7 @@
 begin;
 \ir ../../helpers/common.psql
 \ir ../../helpers/time.psql
-\ir ../../helpers/canary.psql
+\ir ../../helpers/failing_queue.psql
 select plan(6);
 
 create function pg_temp.die_in(queue text, number integer, error_type text, lanes integer) returns void

@@ -1,6 +1,6 @@
 begin;
 \ir ../../helpers/common.psql
-\ir ../../helpers/canary.psql
+\ir ../../helpers/failing_queue.psql
 select plan(5);
 
 select ok(again_in between '4 seconds' and '6 seconds', 'in about five seconds if there is nothing to do') from rdq.upkeep();

@@ -24,7 +24,7 @@ async def overview(page: Page) -> View:
     span = charts.span(page, None)
 
     async def later() -> dict[str, Any]:
-        queues = (await page.counted(queries.queue_overview())).rows
+        queues = (await page.counted(queries.QUEUE_COUNTS)).rows
         by_queue, *_ = await page.counted(
             query("dead_letter_trends", group_by="queue", max_rows=1000)
         )

@@ -23,7 +23,7 @@ async def queues(page: Page) -> View:
     """List the queues with their recent counts."""
 
     async def count() -> Row:
-        rows = (await page.counted(queries.queue_overview())).rows
+        rows = (await page.counted(queries.QUEUE_COUNTS)).rows
         return {"rows": rows, "sources": await page.rows(queries.sources())}
 
     return View("queues.html", "Queues", later=count, live=5)
@@ -35,7 +35,7 @@ async def queue(page: Page) -> View:
     name = settings["queue"]
 
     async def read() -> Row:
-        counts = (await page.counted(queries.queue_overview())).rows
+        counts = (await page.counted(queries.QUEUE_COUNTS)).rows
         rows = await page.rows(queries.tasks(name, status, ROWS + 1, page.get("after")))
         return {
             "counts": next((c for c in counts if c["queue"] == name), None),
