@@ -29,6 +29,7 @@ EXCUSES: Final[dict[str, str]] = {}
 
 PRIVATE: Final[tuple[Edit, ...]] = (
     Edit("tests/server/grpc/test_intake.py", "dead_letters, released, runs", "dead_letters, runs"),
+    Edit("tests/runner/schema/releases.py", "NEEDED_SCHEMA", "REVISION"),
 )
 """Private names that the release's tests import and that have changed. No page may need one."""
 
