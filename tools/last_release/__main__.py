@@ -7,6 +7,7 @@ place of the release's, takes the steps of changes.py, and runs the tests of man
 Arguments go to pytest. Paths, which are those of the release, take the place of manual.py's.
 """
 
+import json
 import shutil
 import subprocess
 import sys
@@ -39,14 +40,15 @@ def main(arguments: Sequence[str]) -> int:
         apply(edits, FOLDER)
     shutil.copy(changes.__file__, FOLDER / f"{PLUGIN}.py")
 
-    if not any(argument.startswith("tests") for argument in arguments):
-        ignored = [f"--ignore={file}" for file in manual.NOT_OF_THE_MANUAL]
-        arguments = [*manual.TESTS, *ignored, *arguments]
-    status = _test(*arguments)
+    paths = [argument for argument in arguments if argument.startswith("tests")]
+    options = [argument for argument in arguments if argument not in paths]
+    ignored = [f"--ignore={file}" for file in manual.NOT_OF_THE_MANUAL]
+    status = _test(*(paths or manual.TESTS), *ignored, *options)
     if status == pytest.ExitCode.TESTS_FAILED:
         # Nobody can mend a released test that loses a race on a busy machine.
         print("\nThe tests that have failed run once more, one at a time.", flush=True)
-        status = _test(*arguments, "--last-failed", "-n0")
+        failed = json.loads((FOLDER / ".pytest_cache/v/cache/lastfailed").read_text("utf-8"))
+        status = _test(*failed, *options, "-n0")
     return status
 
 

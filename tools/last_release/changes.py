@@ -21,7 +21,16 @@ class Edit:
     new: str
 
 
-STEPS: Final[dict[str, tuple[Edit, ...]]] = {}
+_DJANGO: Final = "tests/runner/producers/stacks"
+
+STEPS: Final[dict[str, tuple[Edit, ...]]] = {
+    "If you have granted a role single functions by hand, give it a capability": (
+        # Two of the cases beside Django's guide take rdq.save_result away from the runner.
+        Edit(f"{_DJANGO}/django_results.py", "test_a_runner_that_cannot_save", "_cannot_save"),
+        Edit(f"{_DJANGO}/django_results.py", "test_a_save_that_is_refused", "_is_refused"),
+        Edit(f"{_DJANGO}/test_django_tasks.py", "Ran 15 tests", "Ran 13 tests"),
+    ),
+}
 """Sentences of the changelog, with what a user who follows them does to a page or a script."""
 
 EXCUSES: Final[dict[str, str]] = {}
