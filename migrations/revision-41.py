@@ -1,6 +1,6 @@
 """The last step for yoyo: loads the functions of sql/, in the order of sql/install.sql.
 
-`make release` renames this file with each revision, so yoyo applies it also where only functions
+`make revision` renames this file with each revision, so yoyo applies it also where only functions
 have changed. It is no post-apply hook, because yoyo does not repeat a hook that has failed.
 """
 

@@ -29,8 +29,11 @@ def test_yoyo_upgrades_each_release_that_it_has_installed(commit, release_of, ba
 
 
 def test_yoyo_loads_a_revision_without_a_step_and_never_goes_back(bare, tmp_path):
-    for folder in ("sql", "migrations", "rdq_runner/database", revision.DJANGO):
+    for folder in ("sql", "migrations", revision.DJANGO):
         shutil.copytree(revision.ROOT / folder, tmp_path / folder)
+    for file in revision.PLACES:
+        (tmp_path / file).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(revision.ROOT / file, tmp_path / file)
     for _ in range(2):
         new = revision.advance(tmp_path)
         with_yoyos_command(bare, tmp_path / "migrations")

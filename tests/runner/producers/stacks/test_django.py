@@ -154,7 +154,7 @@ def test_another_kind_of_database_is_skipped_by_migrations_and_refused_by_the_co
 def test_the_revision_of_this_package_has_a_migration() -> None:
     last = max(module.name for module in pkgutil.iter_modules(migrations.__path__))
     [operation] = import_module(f"{migrations.__name__}.{last}").Migration.operations
-    assert operation.revision == REVISION, "make release adds a migration"
+    assert operation.revision == REVISION, "make revision adds a migration"
 
 
 def test_call_command_returns_from_a_runner_and_leaves_the_process_as_it_was(
