@@ -37,12 +37,13 @@ begin
   if heads = '{}' or not rdq._takes_parked(run) then
     return run;
   end if;
-  -- "taken" has the letters not to add: those that any unfinished run has pending, and those that this run has skipped.
+  -- "taken" has the letters not to add: those that an unfinished run has pending and would not leave to a redrive, and
+  -- those that this run has skipped.
   with taken as materialized (
     select unnest(b.task_ids) as task_id, b.state = 'parked' or b.run_id = run.run_id and run.done > cardinality(sent) as is_known
     from rdq.run r
     join rdq.batch b on b.run_id = r.run_id and (b.fate is null or b.run_id = run.run_id and b.fate not in ('done', 'changed'))
-    where r.settled_at is null and r.finished_at is null and 'dead' = any (r.states)
+    where r.settled_at is null and r.finished_at is null and 'dead' = any (r.states) and not rdq._spares(r)
       and (r.filter ->> 'queue' not in (select h.queue from unnest(heads) h)) is not true
   ),
   letter as materialized (

@@ -5,9 +5,9 @@
 -- Whoever names a letter by its id means that letter, and gets it. Recovery's runs protect nothing, because a purge or
 -- an archive is how a person ends a task's recovery.
 --
--- A step cannot see a redrive whose start is not committed, or is newer than its snapshot. So a start marks the rows of
--- its queues in rdq.queue, and a step that finds a mark takes nothing. Neither waits for the other's transaction. A
--- step that was under way before the mark has come first, and the redrive skips what it has taken.
+-- A step cannot see a redrive whose start is not committed. So a start shares an advisory lock until its transaction
+-- ends, and a step that finds the lock held takes nothing. Neither waits for the other's transaction. A step whose
+-- snapshot is older than a committed start has come first, and the redrive skips what it has taken.
 
 -- Tells whether a run leaves letters to redrives.
 create or replace function rdq._spares(run rdq.run) returns boolean
@@ -119,41 +119,45 @@ begin
 end
 $$;
 
--- Marks the rows of the queues whose letters a new redrive has selected, for _may_miss_redrive().
+-- Returns the advisory locks that stand for the starts of redrives in some queues, or in all if queues is null. Queues
+-- share a few of them, so that a redrive of thousands of queues cannot fill the lock table.
+create or replace function rdq._start_locks(queues text[]) returns table (class integer, key integer)
+language sql immutable
+as $$
+  select rdq._queue_lock_class() + 1, k.key
+  from (values (64)) n (locks), generate_series(0, n.locks - 1) k (key)
+  where queues is null or k.key in (select rdq._queue_lock(q.queue) & (n.locks - 1) from unnest(queues) q (queue))
+$$;
+
+-- Shows _may_miss_redrive() that this transaction starts a redrive in some queues.
 create or replace function rdq._mark_redrive(queues text[]) returns void
 language plpgsql
+set lock_timeout = '1s'
 as $$
+declare
+  mark record;
 begin
-  -- The lock, which any number of starts can share, shows until this transaction ends.
-  perform rdq._hold_queue_row(q.queue) from unnest(queues) q (queue);
-  -- The update changes nothing, and shows afterwards, to older snapshots. A row that somebody else is updating gets
-  -- that mark from them.
-  begin
-    update rdq.queue q
-    set paused_at = q.paused_at
-    where q.queue = any (array(
-      select l.queue from rdq.queue l where l.queue = any (queues collate "C") for no key update skip locked
-    ));
-  exception when serialization_failure then
-    null;
-  end;
+  for mark in select * from rdq._start_locks(queues) loop
+    begin
+      perform pg_advisory_xact_lock_shared(mark.class, mark.key);
+    exception when lock_not_available then
+      null;  -- A step has it only for a moment. So a stranger holds it, which stops the steps just as well.
+    end;
+  end loop;
 end
 $$;
 
--- Tells whether one of a run's queues may have a redrive that this transaction cannot see. It keeps no lock.
+-- Tells whether another transaction is starting a redrive in one of a run's queues. It keeps no lock.
 create or replace function rdq._may_miss_redrive(run rdq.run) returns boolean
 language plpgsql
 as $$
 declare
-  queues constant text[] := rdq._queues_within(run.filter, run.queues);
+  is_free boolean;
 begin
-  perform from rdq.queue q where queues is null or q.queue = any (queues) for update nowait;
-  -- Only a rollback releases the rows.
-  raise sqlstate 'P0002';
-exception
-  when no_data_found then
-    return false;
-  when lock_not_available or serialization_failure then
-    return true;
+  select bool_and(pg_try_advisory_xact_lock(l.class, l.key)) into is_free
+  from rdq._start_locks(rdq._queues_within(run.filter, run.queues)) l;
+  raise no_data_found;  -- only a rollback releases the locks
+exception when no_data_found then
+  return is_free is false;
 end
 $$;

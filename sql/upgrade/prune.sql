@@ -61,9 +61,11 @@ begin
     select case when r.oid is null then d.classid else 'pg_class'::regclass end, coalesce(r.ev_class, d.objid)
   ) dependent (classid, objid)
   where (dependent.classid, dependent.objid) not in (table doomed)
-    -- A table's own constraints go with it.
+    -- A constraint, policy or trigger of a table goes with it, and so does its place in a publication.
     and not exists (
-      select from pg_constraint k where (k.tableoid, k.oid) = (d.classid, d.objid) and k.conrelid = any (relations)
+      select from pg_depend part
+      where (part.classid, part.objid) = (d.classid, d.objid) and part.deptype in ('a', 'i')
+        and part.refclassid = 'pg_class'::regclass and part.refobjid = any (relations)
     );
   if dependents is not null then
     raise dependent_objects_still_exist using
@@ -125,7 +127,9 @@ begin
     ),
     judged as (
       select o.*, case
-        when not (o.is_routine and starts_with(o.bare_name, '_')) then case when not o.is_loaded then 'drop' end
+        -- The inventory has no types. So beside a function of the same entry, this may be an application's overload.
+        when not (o.is_routine and starts_with(o.bare_name, '_')) then
+          case when o.name not in (select n.name from own n where n.is_loaded) then 'drop' end
         -- A private function is explained in the source. CREATE OR REPLACE keeps a comment that it had.
         when o.is_loaded then case when o.description is not null then 'uncomment' end
         -- Beside a successor of the same name, a call could be ambiguous.

@@ -1,5 +1,6 @@
 -- Reshape: drops those functions of earlier schemas that return other columns today, because CREATE OR REPLACE cannot
--- change a result. An old function is known by lacking newest_column.
+-- change a result. An old function is known by lacking newest_column. A public function whose parameters change only
+-- their types must be dropped here too, because prune.sql would take it for an application's.
 --
 -- This is not a migration step, because the migration tool yoyo commits each step before it loads the functions.
 -- Workers would find no rdq.claim in between.

@@ -19,7 +19,7 @@ OBJECTS = """
     create function rdq.claim(voucher integer) returns integer return 1;
     create function rdq.search(voucher integer) returns integer return 1;
     create function rdq.version(point) returns integer return 1;
-    create function rdq.envelope(letter integer) returns integer return 1;
+    create function rdq.envelope(coupon integer) returns integer return 1;
     create table rdq.report ();
     create aggregate rdq.added (integer) (sfunc = int4pl, stype = integer);
     comment on function rdq._total is 'Retired at 1 (Unix time)';
@@ -29,7 +29,7 @@ THEIR_STATE = """
     select relname, relacl::text from pg_class where relname ~ '^(orders|_recent$)'
     union all
     select proname, concat(proacl, obj_description(oid, 'pg_proc')) from pg_proc
-    where proname in ('_total', 'added') or proargnames in ('{voucher}', '{letter}')
+    where proname in ('_total', 'added') or proargnames in ('{voucher}', '{coupon}')
       or oid = 'rdq.version(point)'::regprocedure
     order by 1"""
 FINDINGS = "select finding, advice from rdq.doctor() where subject in ('role rdq', 'schema rdq')"
@@ -86,6 +86,16 @@ def test_uninstall_knows_the_objects_of_a_release(release_of, bare, commit):
         uninstall(bare)
     execute(bare, "drop function rdq._total")
     uninstall(bare)
+
+
+def test_an_overload_with_the_names_of_rdqs_parameters_outlasts_an_upgrade(release_of, bare):
+    release_of(LATEST).install(bare)
+    execute(bare, "create function rdq.skip(task_id text, reason text) returns integer return 1")
+    execute(bare, "grant execute on function rdq.skip(text, text) to pg_monitor")
+    migrate(bare)
+    query = """select rdq.skip(''::text, ''),
+        has_function_privilege('pg_monitor', 'rdq.skip(uuid, text)', 'execute')"""
+    assert execute(bare, query) == [(1, False)]
 
 
 def test_a_function_may_have_a_name_that_rdq_once_used(installed):

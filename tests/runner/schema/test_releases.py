@@ -643,6 +643,8 @@ def test_an_upgrade_clears_the_comments_on_private_functions(old_to_read, new_to
 @pytest.mark.parametrize("commit", [SECOND, LATEST])
 def test_a_database_that_publishes_all_tables_is_upgraded(old):
     execute(as_superuser(old), "create publication everything for all tables")
+    part = "rdq.purge_run where (purge_id is not null)"
+    execute(as_superuser(old), f"create publication part for table {part}")
     assert migrate(old).version_after == CURRENT_VERSION
 
 

@@ -90,21 +90,21 @@ def test_the_second_of_two_open_starts_still_shows_when_the_first_has_ended(
     assert account(purger, run_id) == ("DONE", None, 1, 20)
 
 
-@VERBS
-def test_an_old_snapshot_does_not_hide_a_redrive(
-    first: Session, second: Session, verb: str
+def test_an_open_start_holds_up_neither_a_pause_nor_a_deploy(
+    first: Session, second: Session
 ) -> None:
     die(first)
-    # So that the redrive changes no letter, which would fail the other transaction anyway.
-    first.execute("select rdq.pause_queue('q')")
-    with second.transaction():
-        second.execute("set transaction isolation level repeatable read")
-        second.execute("select from rdq.dead")
-        assert redrive(first) == 0
-        run_id = start(second, verb)
-        assert account(second, run_id) == ("RUNNING", "locks", 0, None)
-    second.tick()
-    assert account(second, run_id) == ("DONE", None, 5, 30)
+    with first.transaction():
+        redrive(first)
+        second.execute("select rdq.create_queue('q'), rdq.pause_queue('q')")
+    assert second.value("select paused_at from rdq.queues")
+
+
+def test_a_purge_waits_for_no_lock_on_the_row_of_its_queue(first: Session, second: Session) -> None:
+    die(first)
+    with first.transaction():
+        first.execute("select rdq.pause_queue('q')")
+        assert second.start_run("purge") == 35
 
 
 def test_an_open_start_holds_up_no_purge_of_another_queue(first: Session, second: Session) -> None:
