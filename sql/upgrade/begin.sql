@@ -87,17 +87,6 @@ begin
     perform set_config('rdq.revision_before', case when rdq.version() like '0.1.%' then '0' else '1' end, true);
   end if;
 
-  -- Remember the present row versions of all functions and views. prune.sql takes the ones that this transaction
-  -- writes for rdq's own, and must leave out any that the caller has written earlier in the same transaction.
-  perform set_config('rdq.rows_before', array(
-    select concat(p.oid, p.ctid) from pg_proc p where p.pronamespace = 'rdq'::regnamespace
-    union all
-    select concat(r.oid, r.ctid)
-    from pg_class c
-    join pg_rewrite r on r.ev_class = c.oid
-    where c.relnamespace = 'rdq'::regnamespace
-  )::text, true);
-
   -- A function or view that is dropped and created anew loses its privileges. Remember them for _restore_grants().
   perform set_config('rdq.grants_before', coalesce(jsonb_agg(g), '[]')::text, true)
   from (

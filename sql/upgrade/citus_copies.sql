@@ -7,7 +7,6 @@ do $$
 declare
   revision_before constant integer := nullif(current_setting('rdq.revision_before'), '');
   last_release constant integer := current_setting('rdq.last_release');
-  propagation text;
 begin
   if to_regclass('pg_catalog.pg_dist_partition') is null or (revision_before < last_release) is not true then
     return;
@@ -15,9 +14,9 @@ begin
   if citus_is_coordinator() and exists (
     select from pg_dist_object o where (pg_identify_object(o.classid, o.objid, o.objsubid)).schema = 'rdq'
   ) then
-    propagation := rdq._propagate_ddl('on');
+    set local citus.enable_ddl_propagation = on;
     revoke all on all routines in schema rdq from public;
-    -- Once more, because the first REVOKE has made Citus copy the new functions that the old ones call.
+    -- Once more, because the first REVOKE has made Citus copy the functions that those call.
     revoke all on all routines in schema rdq from public;
     -- Older versions of Citus lack this form of the function, and can unmark only objects that have been dropped.
     if to_regprocedure('citus_unmark_object_distributed(oid, oid, integer, boolean)') is not null then
@@ -25,7 +24,7 @@ begin
       from pg_dist_object o
       where (pg_identify_object(o.classid, o.objid, o.objsubid)).schema = 'rdq';
     end if;
-    perform rdq._propagate_ddl(propagation);
+    set local citus.enable_ddl_propagation = off;
   end if;
 end
 $$;

@@ -13,7 +13,7 @@ language sql
 as $$
   select
     o.classid, o.objid, o.bare_name, o.name,
-    -- Written by this transaction or one of its savepoints, and after begin.sql.
+    -- Written by this transaction or one of its savepoints, and after rows_before.sql.
     age(o.writer) <= age(pg_current_xact_id()::xid)
       and o.row_version not in (select unnest(current_setting('rdq.rows_before')::text[])),
     -- _former_names() leaves out the names of parameters.
