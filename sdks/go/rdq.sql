@@ -120,17 +120,6 @@ begin
     perform set_config('rdq.revision_before', case when rdq.version() like '0.1.%' then '0' else '1' end, true);
   end if;
 
-  -- Remember the present row versions of all functions and views. prune.sql takes the ones that this transaction
-  -- writes for rdq's own, and must leave out any that the caller has written earlier in the same transaction.
-  perform set_config('rdq.rows_before', array(
-    select concat(p.oid, p.ctid) from pg_proc p where p.pronamespace = 'rdq'::regnamespace
-    union all
-    select concat(r.oid, r.ctid)
-    from pg_class c
-    join pg_rewrite r on r.ev_class = c.oid
-    where c.relnamespace = 'rdq'::regnamespace
-  )::text, true);
-
   -- A function or view that is dropped and created anew loses its privileges. Remember them for _restore_grants().
   perform set_config('rdq.grants_before', coalesce(jsonb_agg(g), '[]')::text, true)
   from (
@@ -1860,8 +1849,58 @@ alter table rdq.token
 
 alter table rdq.access add column if not exists has_functions boolean;
 $rdq_files$; end if;
-    execute $rdq_files$-- Reshape: drops those functions of earlier schemas that return other columns today, because CREATE OR REPLACE cannot
--- change a result. An old function is known by lacking newest_column.
+    execute $rdq_files$-- Citus copies: Citus has copied functions of 0.2.0 to the worker nodes, some with EXECUTE for PUBLIC.
+--
+-- Objects of the application may depend on the copies, so they are not dropped. Instead, PUBLIC loses its rights, and
+-- Citus is told to stop treating the functions as distributed, so that it makes no more copies.
+
+do $$
+declare
+  revision_before constant integer := nullif(current_setting('rdq.revision_before'), '');
+  last_release constant integer := current_setting('rdq.last_release');
+begin
+  if to_regclass('pg_catalog.pg_dist_partition') is null or (revision_before < last_release) is not true then
+    return;
+  end if;
+  if citus_is_coordinator() and exists (
+    select from pg_dist_object o where (pg_identify_object(o.classid, o.objid, o.objsubid)).schema = 'rdq'
+  ) then
+    set local citus.enable_ddl_propagation = on;
+    revoke all on all routines in schema rdq from public;
+    -- Once more, because the first REVOKE has made Citus copy the functions that those call.
+    revoke all on all routines in schema rdq from public;
+    -- Older versions of Citus lack this form of the function, and can unmark only objects that have been dropped.
+    if to_regprocedure('citus_unmark_object_distributed(oid, oid, integer, boolean)') is not null then
+      perform citus_unmark_object_distributed(o.classid, o.objid, o.objsubid, false)
+      from pg_dist_object o
+      where (pg_identify_object(o.classid, o.objid, o.objsubid)).schema = 'rdq';
+    end if;
+    set local citus.enable_ddl_propagation = off;
+  end if;
+end
+$$;
+
+-- Rows before: remembers the row versions of all functions and views, just before the load.
+--
+-- prune.sql takes those that this transaction writes for rdq's own. It must leave out any that the caller, a step or a
+-- REVOKE has written earlier in the same transaction.
+
+do $$
+begin
+  perform set_config('rdq.rows_before', array(
+    select concat(p.oid, p.ctid) from pg_proc p where p.pronamespace = 'rdq'::regnamespace
+    union all
+    select concat(r.oid, r.ctid)
+    from pg_class c
+    join pg_rewrite r on r.ev_class = c.oid
+    where c.relnamespace = 'rdq'::regnamespace
+  )::text, true);
+end
+$$;
+
+-- Reshape: drops those functions of earlier schemas that return other columns today, because CREATE OR REPLACE cannot
+-- change a result. An old function is known by lacking newest_column. A public function whose parameters change only
+-- their types must be dropped here too, because prune.sql would take it for an application's.
 --
 -- This is not a migration step, because the migration tool yoyo commits each step before it loads the functions.
 -- Workers would find no rdq.claim in between.
@@ -32394,9 +32433,9 @@ $$;
 -- Whoever names a letter by its id means that letter, and gets it. Recovery's runs protect nothing, because a purge or
 -- an archive is how a person ends a task's recovery.
 --
--- A step cannot see a redrive whose start is not committed, or is newer than its snapshot. So a start marks the rows of
--- its queues in rdq.queue, and a step that finds a mark takes nothing. Neither waits for the other's transaction. A
--- step that was under way before the mark has come first, and the redrive skips what it has taken.
+-- A step cannot see a redrive whose start is not committed. So a start shares an advisory lock until its transaction
+-- ends, and a step that finds the lock held takes nothing. Neither waits for the other's transaction. A step whose
+-- snapshot is older than a committed start has come first, and the redrive skips what it has taken.
 
 -- Tells whether a run leaves letters to redrives.
 create or replace function rdq._spares(run rdq.run) returns boolean
@@ -32508,42 +32547,46 @@ begin
 end
 $$;
 
--- Marks the rows of the queues whose letters a new redrive has selected, for _may_miss_redrive().
+-- Returns the advisory locks that stand for the starts of redrives in some queues, or in all if queues is null. Queues
+-- share a few of them, so that a redrive of thousands of queues cannot fill the lock table.
+create or replace function rdq._start_locks(queues text[]) returns table (class integer, key integer)
+language sql immutable
+as $$
+  select rdq._queue_lock_class() + 1, k.key
+  from (values (64)) n (locks), generate_series(0, n.locks - 1) k (key)
+  where queues is null or k.key in (select rdq._queue_lock(q.queue) & (n.locks - 1) from unnest(queues) q (queue))
+$$;
+
+-- Shows _may_miss_redrive() that this transaction starts a redrive in some queues.
 create or replace function rdq._mark_redrive(queues text[]) returns void
 language plpgsql
+set lock_timeout = '1s'
 as $$
+declare
+  mark record;
 begin
-  -- The lock, which any number of starts can share, shows until this transaction ends.
-  perform rdq._hold_queue_row(q.queue) from unnest(queues) q (queue);
-  -- The update changes nothing, and shows afterwards, to older snapshots. A row that somebody else is updating gets
-  -- that mark from them.
-  begin
-    update rdq.queue q
-    set paused_at = q.paused_at
-    where q.queue = any (array(
-      select l.queue from rdq.queue l where l.queue = any (queues collate "C") for no key update skip locked
-    ));
-  exception when serialization_failure then
-    null;
-  end;
+  for mark in select * from rdq._start_locks(queues) loop
+    begin
+      perform pg_advisory_xact_lock_shared(mark.class, mark.key);
+    exception when lock_not_available then
+      null;  -- A step has it only for a moment. So a stranger holds it, which stops the steps just as well.
+    end;
+  end loop;
 end
 $$;
 
--- Tells whether one of a run's queues may have a redrive that this transaction cannot see. It keeps no lock.
+-- Tells whether another transaction is starting a redrive in one of a run's queues. It keeps no lock.
 create or replace function rdq._may_miss_redrive(run rdq.run) returns boolean
 language plpgsql
 as $$
 declare
-  queues constant text[] := rdq._queues_within(run.filter, run.queues);
+  is_free boolean;
 begin
-  perform from rdq.queue q where queues is null or q.queue = any (queues) for update nowait;
-  -- Only a rollback releases the rows.
-  raise sqlstate 'P0002';
-exception
-  when no_data_found then
-    return false;
-  when lock_not_available or serialization_failure then
-    return true;
+  select bool_and(pg_try_advisory_xact_lock(l.class, l.key)) into is_free
+  from rdq._start_locks(rdq._queues_within(run.filter, run.queues)) l;
+  raise no_data_found;  -- only a rollback releases the locks
+exception when no_data_found then
+  return is_free is false;
 end
 $$;
 
@@ -36908,12 +36951,13 @@ begin
   if heads = '{}' or not rdq._takes_parked(run) then
     return run;
   end if;
-  -- "taken" has the letters not to add: those that any unfinished run has pending, and those that this run has skipped.
+  -- "taken" has the letters not to add: those that an unfinished run has pending and would not leave to a redrive, and
+  -- those that this run has skipped.
   with taken as materialized (
     select unnest(b.task_ids) as task_id, b.state = 'parked' or b.run_id = run.run_id and run.done > cardinality(sent) as is_known
     from rdq.run r
     join rdq.batch b on b.run_id = r.run_id and (b.fate is null or b.run_id = run.run_id and b.fate not in ('done', 'changed'))
-    where r.settled_at is null and r.finished_at is null and 'dead' = any (r.states)
+    where r.settled_at is null and r.finished_at is null and 'dead' = any (r.states) and not rdq._spares(r)
       and (r.filter ->> 'queue' not in (select h.queue from unnest(heads) h)) is not true
   ),
   letter as materialized (
@@ -52514,38 +52558,6 @@ begin
 end
 $$;
 
--- Citus copies: Citus has copied functions of 0.2.0 to the worker nodes, some with EXECUTE for PUBLIC.
---
--- Objects of the application may depend on the copies, so they are not dropped. Instead, PUBLIC loses its rights, and
--- Citus is told to stop treating the functions as distributed, so that it makes no more copies.
-
-do $$
-declare
-  revision_before constant integer := nullif(current_setting('rdq.revision_before'), '');
-  last_release constant integer := current_setting('rdq.last_release');
-  propagation text;
-begin
-  if to_regclass('pg_catalog.pg_dist_partition') is null or (revision_before < last_release) is not true then
-    return;
-  end if;
-  if citus_is_coordinator() and exists (
-    select from pg_dist_object o where (pg_identify_object(o.classid, o.objid, o.objsubid)).schema = 'rdq'
-  ) then
-    propagation := rdq._propagate_ddl('on');
-    revoke all on all routines in schema rdq from public;
-    -- Once more, because the first REVOKE has made Citus copy the new functions that the old ones call.
-    revoke all on all routines in schema rdq from public;
-    -- Older versions of Citus lack this form of the function, and can unmark only objects that have been dropped.
-    if to_regprocedure('citus_unmark_object_distributed(oid, oid, integer, boolean)') is not null then
-      perform citus_unmark_object_distributed(o.classid, o.objid, o.objsubid, false)
-      from pg_dist_object o
-      where (pg_identify_object(o.classid, o.objid, o.objsubid)).schema = 'rdq';
-    end if;
-    perform rdq._propagate_ddl(propagation);
-  end if;
-end
-$$;
-
 -- Prune: drops the functions and views that this revision does not have, and records which ones are rdq's.
 --
 -- All files have been loaded in this transaction, so one of rdq's objects that was not replaced is stale. A call that
@@ -52561,7 +52573,7 @@ language sql
 as $$
   select
     o.classid, o.objid, o.bare_name, o.name,
-    -- Written by this transaction or one of its savepoints, and after begin.sql.
+    -- Written by this transaction or one of its savepoints, and after rows_before.sql.
     age(o.writer) <= age(pg_current_xact_id()::xid)
       and o.row_version not in (select unnest(current_setting('rdq.rows_before')::text[])),
     -- _former_names() leaves out the names of parameters.
@@ -52609,9 +52621,11 @@ begin
     select case when r.oid is null then d.classid else 'pg_class'::regclass end, coalesce(r.ev_class, d.objid)
   ) dependent (classid, objid)
   where (dependent.classid, dependent.objid) not in (table doomed)
-    -- A table's own constraints go with it.
+    -- A constraint, policy or trigger of a table goes with it, and so does its place in a publication.
     and not exists (
-      select from pg_constraint k where (k.tableoid, k.oid) = (d.classid, d.objid) and k.conrelid = any (relations)
+      select from pg_depend part
+      where (part.classid, part.objid) = (d.classid, d.objid) and part.deptype in ('a', 'i')
+        and part.refclassid = 'pg_class'::regclass and part.refobjid = any (relations)
     );
   if dependents is not null then
     raise dependent_objects_still_exist using
@@ -52673,7 +52687,9 @@ begin
     ),
     judged as (
       select o.*, case
-        when not (o.is_routine and starts_with(o.bare_name, '_')) then case when not o.is_loaded then 'drop' end
+        -- The inventory has no types. So beside a function of the same entry, this may be an application's overload.
+        when not (o.is_routine and starts_with(o.bare_name, '_')) then
+          case when o.name not in (select n.name from own n where n.is_loaded) then 'drop' end
         -- A private function is explained in the source. CREATE OR REPLACE keeps a comment that it had.
         when o.is_loaded then case when o.description is not null then 'uncomment' end
         -- Beside a successor of the same name, a call could be ambiguous.
