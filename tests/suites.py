@@ -53,7 +53,6 @@ HEAVY = (
     "server/core/*::test_behind_a*_pooler_*",
     "server/grpc",
     "server/signin/test_browser.py",
-    "sql/base/test_named_stacks.py::*older_schema*",
     "test_revision.py",
     "test_tree.py::*earlier_state*",
     # They need plpgsql_check, pg_cron, ICU, XML, IPv6 or Linux.

@@ -136,6 +136,10 @@ declare
   holder_waits boolean := true;
 begin
   perform set_config('rdq.last_release', last_release::text, true);
+  -- adopt_runs.sql converts these rows. Lock them before any view, for which a tick that holds one may wait.
+  if loads_functions and current_setting('rdq.revision_before') = '40' then
+    perform from rdq.run r where r.settled_at is null and r.window_name = 'canary' order by r.run_id for update;
+  end if;
   select
     'lock table ' || string_agg(l.relation, ', ') filter (where l.mode = 'access exclusive')
       || ' in share update exclusive mode',

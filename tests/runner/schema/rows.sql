@@ -1,5 +1,6 @@
 -- Every kind of row that a database of a release can have. It needs the psql variables worker and gone, two roles.
-select rdq.version() like '0.2.%' as since_0_2, to_regclass('rdq.run') is not null as has_runs \gset
+select rdq.version() like '0.2.%' as since_0_2, to_regclass('rdq.run') is not null as has_runs,
+  to_regproc('rdq.redrive_where') is null as has_only_runs \gset
 select rdq.create_queue('plain');
 select rdq.create_queue('every.setting', '{"max_attempts": 2, "ambiguous_attempts": 1, "vanish_limit": 1, "max_releases": 0,
   "backoff_base": "1 second", "backoff_factor": 3, "backoff_cap": "1 minute", "ladder": ["1 second", "1 hour"], "jitter": 0,
@@ -38,10 +39,18 @@ select md5(r.reason)::uuid, 'a.b', 'dead', 0, '2026-01-01 00:01Z', r.reason, 'AM
 from unnest('{EXHAUSTED,PERMANENT,AMBIGUOUS,DEADLINE,VANISHED,UNROUTABLE,CANCELLED}'::text[]) r (reason);
 
 -- Redrives in every state, and one of one task with an edit.
+\if :has_only_runs
+\set paced 'rdq.start_run(''redrive'', ''{"queue": "a.b", "handler": "dies"}'', ''{"per_second": 0.001, "slow_start": false}'')'
+select rdq.start_run('redrive', '{"queue": "a.b", "dead_reason": "EXHAUSTED"}');
+select rdq.pause_run(r.run_id, 'why') from :paced r;
+select rdq.cancel_run(r.run_id) from :paced r;
+select from :paced;
+\else
 select rdq.redrive_where('a.b', dead_reason => 'EXHAUSTED');
 select rdq.pause_redrive(r.redrive_id, 'why') from rdq.redrive_where('a.b', handler => 'dies', per_second => 0.001) r;
 select rdq.cancel_redrive(r.redrive_id) from rdq.redrive_where('a.b', handler => 'dies', per_second => 0.001) r;
 select rdq.redrive_where('a.b', handler => 'dies', per_second => 0.001, canary => 1);
+\endif
 \if :has_runs
 insert into rdq.run
 select (jsonb_populate_record(r, '{"run_id": "00000000-0000-7000-8000-000000000001", "state": "HALTED", "state_reason": "1 of 1"}')).*
@@ -77,10 +86,14 @@ select rdq.submit('lanes', 'h', '{"card": 1}'::json, lane => l) from unnest('{a,
 select rdq.fail(c.task_id, c.claim_token, 'E', error_class => 'PERMANENT') from rdq.claim('{lanes}', 'w', 1) c;
 select count(*) from rdq.claim('{lanes}', 'laner', 1, lease => '1 day', request_id => 'request');
 select rdq.note_cause('a.b', rdq.fingerprint('dead', 'E', 'm'), note => 'known');
+\if :has_only_runs
+select rdq.start_run('purge', '{"queue": "a.b", "dead_reason": "DEADLINE"}');
+\else
 select rdq.start_purge('a.b', dead_reason => 'DEADLINE');
+insert into rdq.redrive_passed select r.redrive_id, gen_random_uuid() from rdq.redrive_run r limit 1;
+\endif
 select rdq.create_token(:'worker', 'somebody');
 insert into rdq.token_use select id, now() from rdq.token on conflict do nothing;
-insert into rdq.redrive_passed select r.redrive_id, gen_random_uuid() from rdq.redrive_run r limit 1;
 \endif
 
 -- What came after 0.2.0, as far as the release has it.
@@ -93,7 +106,11 @@ select rdq.end_session('\x01', now() + interval '1 day');
 select rdq.cancel(l.task_id) from rdq.lease l where l.runner = 'laner';
 select rdq.create_queue('told', '{"on_dead": {"queue": "plain", "handler": "chat"}, "on_event": {"queue": "plain", "handler": "chat"}}');
 select rdq.submit('told', 'h', 'x', error => '{"type": "E", "class": "PERMANENT"}') from generate_series(1, 3);
+\if :has_only_runs
+select rdq.start_run('redrive', '{"queue": "told"}');
+\else
 select rdq.dlq_redrive('{"queue": "told"}', '{"canary": 1, "fail_fast": true}');
+\endif
 insert into rdq.spared values ('ab', now());
 select rdq.create_queue('long', '{"max_attempts": 100, "backoff_base": 0, "jitter": 0}');
 select rdq.submit('long', 'h', 'x');

@@ -102,7 +102,7 @@ def test_a_sweep_that_has_two_redrives_to_carry_on_does_not_deadlock_with_a_purg
         holder.execute("select from rdq.dead where task_id = %s for update", ids[0])
         sweep = first.start(first.tick)
         sweep.wait_until_blocked_or_done()
-        purge = second.start(second.start_run, "purge", dead_reason="PERMANENT")
+        purge = second.start(second.start_run, "purge", task_ids=[str(each) for each in ids[1:]])
         purge.wait_until_blocked_or_done()
     sent, purged = sweep.result()[2], purge.result()
     assert sent >= 1
