@@ -169,6 +169,10 @@ declare
   holder_waits boolean := true;
 begin
   perform set_config('rdq.last_release', last_release::text, true);
+  -- adopt_runs.sql converts these rows. Lock them before any view, for which a tick that holds one may wait.
+  if loads_functions and current_setting('rdq.revision_before') = '40' then
+    perform from rdq.run r where r.settled_at is null and r.window_name = 'canary' order by r.run_id for update;
+  end if;
   select
     'lock table ' || string_agg(l.relation, ', ') filter (where l.mode = 'access exclusive')
       || ' in share update exclusive mode',
@@ -41323,14 +41327,19 @@ declare
   -- A task that is due within this time counts as work. Otherwise a worker would be idle between any two tasks of a
   -- lane or a redrive that has a rate.
   margin constant interval := '1 second';
+  began_at constant timestamptz := clock_timestamp();
+  chosen text[];
   is_delayed boolean;
 begin
   if rdq.next_due_at(queues) <= clock_timestamp() + margin then
     return false;
   end if;
-  is_delayed := rdq._await_redrives(rdq._chosen_queues(queues, 'upkeep'));
+  chosen := rdq._chosen_queues(queues, 'upkeep');
+  is_delayed := rdq._await_redrives(chosen);
   -- Tick before the last look at the queues, because a redrive or an expired lease may bring more work.
   if (select t.redriven > 0 or t.redrive_in = '0' from rdq._tick(1000, queues, spare) t) then
+    return false;
+  elsif rdq._continue_passed_over(chosen, began_at) then
     return false;
   end if;
   return not is_delayed and coalesce(rdq.next_due_at(queues) > clock_timestamp() + margin, true);
@@ -41346,6 +41355,43 @@ within a second. So it does not wait for later retries, paused queues, stopped l
 the tasks of other workers. `queues` and `spare` are those of `rdq.claim`.
 
 Errors: RD001, RD002, RD007.';
+
+-- Tells whether a run can send tasks to one of these queues.
+create or replace function rdq._may_send_to(run rdq.run, queues text[]) returns boolean
+language sql immutable
+return (coalesce(run.to_queue, run.filter ->> 'queue') collate "C" = any (queues)) is not false;
+
+-- A tick tries only some of the running redrives, and these may all be waiting. So this does a step of each other one
+-- that can send to these queues, and returns true as soon as one has sent a task or has more to do at once.
+create or replace function rdq._continue_passed_over(queues text[], tick_began_at timestamptz) returns boolean
+language plpgsql
+as $$
+declare
+  patterns constant text[] := rdq._queue_patterns('upkeep');
+  passed_id uuid;
+  step record;
+begin
+  for passed_id in
+    select r.run_id
+    from rdq.run r
+    where r.settled_at is null and r.state = 'RUNNING' and r.verb = 'redrive' and r.stepped_at < tick_began_at
+      and rdq._serves_run(r.queues, r.filter, patterns) and rdq._may_send_to(r, _continue_passed_over.queues)
+      -- Leave what the tick has left on purpose.
+      and rdq._holding_subscription() is null
+      and not exists (
+        select from rdq.upkeep_fault f where f.part = 'redrives' and f.subject in ('', r.run_id::text)
+      )
+  loop
+    step := rdq._advance(passed_id, 1000);
+    if step.handled > 0 or rdq._next_step_in(step.run, step.handled) = '0' then
+      return true;
+    end if;
+  end loop;
+  return false;
+exception when lock_not_available then
+  return false;  -- somebody has locked a whole table, which the tick reports
+end
+$$;
 
 -- Waits for the running redrives that the caller may continue, and locks them. Otherwise the tick of is_idle() would
 -- skip a redrive that another session is continuing, and miss the tasks that it sends.
@@ -41386,7 +41432,7 @@ begin
     -- Code 01000: _try_part() has found the run's step slow, and a tick continues it after a backoff.
     left join rdq.upkeep_fault slow on slow.subject = r.run_id::text and slow.code = '01000'
     where r.run_id = any (running)
-      and (coalesce(r.to_queue, r.filter ->> 'queue') collate "C" = any (_await_redrives.queues)) is not false
+      and rdq._may_send_to(r, _await_redrives.queues)
       and greatest(rdq._rests_until(slow), case when r.run_id = busy_id then r.stepped_at end)
         > clock_timestamp() - longest_step
   );
