@@ -23,6 +23,7 @@ def test_an_installation_leaves_no_setting_and_no_lock_for_the_next_client(start
 
 
 def test_steps_and_indexes_are_applied_through_it(pooler, db):
+    db.execute("delete from rdq_migrations._yoyo_migration where migration_id >= '0016'")
     db.execute("delete from rdq_migrations.step; drop index rdq.redriven_undecided")
     assert "0019.redriven_undecided" in migrate(pooler.dsn).steps
     assert db.execute("select to_regclass('rdq.redriven_undecided') is null").fetchone() == (False,)

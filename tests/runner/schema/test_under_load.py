@@ -40,7 +40,7 @@ FEW_TURNS = 2
 PHASE_SECONDS = 4 * LONGEST_SECONDS
 YIELDED = "Another session has kept a lock on it. Try again"
 POSTPONED = re.compile(
-    r"canceling statement due to lock timeout \(55P03\)|upgrade: relation \S+ does not exist"
+    r"canceling statement due to lock timeout \(55P03\)|rdq.redrive_run\W+ does not exist"
 )
 HANDLERS = """
 from rdq_runner import Handlers
