@@ -78,6 +78,9 @@ RECOVER = "select rdq.alter_queue('{queue}', jsonb_build_object('recover', true)
 BEFORE = {
     f"{CAUSE}/resume-recovery": RECOVER + "select rdq.stop_recovery('{queue}', '{fingerprint}')",
     f"{TASK}/retry-now": FAIL_AGAIN,
+    # Or the redrive would keep its letters.
+    "/runs/archive/new": "select rdq.cancel_run('{run_id}')",
+    "/runs/purge/new": "select rdq.cancel_run('{run_id}')",
     "/runs/restore/new": "select rdq.archive('{task_id}')",
     f"{TASK}/restore": "select rdq.archive('{task_id}')",
     f"{RUN}/resume": "select rdq.pause_run('{run_id}')",
