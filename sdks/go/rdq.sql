@@ -52762,8 +52762,8 @@ begin
   foreach command in array coalesce(commands, '{}') loop
     execute command;
   end loop;
-  if revision_before is not null then
-    drop type if exists rdq._answer;  -- of revisions up to 40
+  if revision_before <= 40 then
+    drop type if exists rdq._answer;
   end if;
 
   -- 4. Store the new inventory. It is a function, so that even a dump without data has it.

@@ -93,7 +93,8 @@ def test_a_stack_that_repeats_is_not_logged_again(session: psycopg.Connection[An
 def test_nothing_that_a_runner_calls_is_compiled(session: psycopg.Connection[Any]) -> None:
     """A plan with a disabled step is compiled at each call, which takes a tenth of a second."""
     session.execute("set jit = on")
-    for call in ("tick()", "policies(null)", "callbacks(null)", "claim(null, 'guard')"):
+    callbacks = "callbacks_by_protocol(null, '{http}')"
+    for call in ("tick()", "policies(null)", callbacks, "claim(null, 'guard')"):
         session.execute(f"select from rdq.{call}".encode())
     # The compiler is loaded when it is first needed. Only Linux has this file.
     loaded = "select strpos(pg_read_file('/proc/self/maps', 0, 10000000, true), 'llvmjit') > 0"
