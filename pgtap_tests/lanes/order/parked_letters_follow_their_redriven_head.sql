@@ -98,9 +98,10 @@ select rdq.redrive(pg_temp.id('a1'));
 select is(pg_temp.go(), 'a1, a2', 'none passes a cancelled task');
 
 rollback to parked;
-select rdq.pause_run(r.run_id) from rdq.start_run('purge', '{"dead_reason": "BEHIND"}', max_tasks => 1) r;
+select rdq.pause_run(r.run_id)
+from rdq.start_run('purge', task_ids => array(select task_id from rdq.dead where reason = 'BEHIND'), max_tasks => 1) r;
 select rdq.redrive(pg_temp.id('a1'));
-select is(pg_temp.go(), 'a1', 'what a purge has yet to delete stays');
+select is(pg_temp.go(), 'a1', 'what a purge of ids has yet to delete stays');
 
 rollback to parked;
 select rdq.redrive(pg_temp.id('a1'), to_queue => 'r');
