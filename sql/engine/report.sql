@@ -151,15 +151,16 @@ create or replace function rdq.release(
   task_ids uuid[],
   claim_tokens uuid[],
   reason text default null,
-  delay interval default '0'
+  delay interval default '0',
+  has_begun boolean default false
 ) returns setof uuid
 language sql security definer
 set search_path = pg_catalog, pg_temp
 as $$
-  select h.task_id from rdq.hand_back(task_ids, claim_tokens, reason, delay) h
+  select h.task_id from rdq.hand_back(task_ids, claim_tokens, reason, delay, has_begun) h
 $$;
 
-comment on function rdq.release(uuid[], uuid[], text, interval) is
+comment on function rdq.release(uuid[], uuid[], text, interval, boolean) is
 'Releases claimed tasks without a result. Call it, for example, if the worker stops or has no such handler. Returns the
 ids of the tasks that the caller still held.
 
@@ -174,7 +175,8 @@ create or replace function rdq.hand_back(
   task_ids uuid[],
   claim_tokens uuid[],
   reason text default null,
-  delay interval default '0'
+  delay interval default '0',
+  has_begun boolean default false
 ) returns table (task_id uuid, next_attempt_at timestamptz, dead_reason text)
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
@@ -185,6 +187,8 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
+  release constant jsonb := jsonb_build_object('message', rdq._clip_message(reason))
+    || case when has_begun then '{"detail": {"rdq_begun": true}}' else '{}' end::jsonb;
   leases rdq.lease[];
   endings rdq._ending[];
 begin
@@ -205,8 +209,7 @@ begin
   return query
   select lease.task_id, concluded.next_attempt_at, concluded.dead_reason
   from unnest(leases) with ordinality lease
-  left join rdq._conclude(endings, array[jsonb_build_object('message', rdq._clip_message(reason))]) concluded
-    on concluded.task_id = lease.task_id
+  left join rdq._conclude(endings, array[release]) concluded on concluded.task_id = lease.task_id
   order by lease.ordinality;
 
   -- 3. With a delay, a worker says that it cannot run the task, as when it lacks the handler. That counts towards
@@ -229,7 +232,7 @@ begin
 end
 $$;
 
-comment on function rdq.hand_back(uuid[], uuid[], text, interval) is
+comment on function rdq.hand_back(uuid[], uuid[], text, interval, boolean) is
 'Does an `rdq.release`, and says what has become of each task. Only those that the caller still held have a row. It has
 a `dead_reason` if the release has spent its budget, or if its deadline comes before its next attempt.
 
