@@ -84,7 +84,7 @@ create table rdq.queue (
   check (lane_on_dead in ('block', 'skip', 'park'))
 );
 
--- A setting of a queue that has no column above, such as dedupe_while. Without a row it has its default.
+-- A setting of a queue that has no column above, such as recover. Without a row, see _unstored_settings().
 -- The row "handlers.NAME" is no setting, but the policy that workers have declared for that handler.
 create table rdq.queue_setting (
   queue text collate "C" not null,

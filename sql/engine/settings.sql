@@ -57,7 +57,7 @@ as $$
     ('lane_on_dead',        'block|skip|park', '"block"',     null,    null,       true,      false),
     ('breaker',             'breaker',         'null',        null,    null,       true,      false),
     ('redact',              'paths',           '[]',          null,    null,       false,     false),
-    ('dedupe_while',        'live|waiting',    '"live"',      null,    null,       false,     false),
+    ('dedupe_while',        'live|waiting',    '"waiting"',   null,    null,       false,     false),
     ('recover',             'recover',         'null',        null,    null,       false,     false),
     ('on_dead',             'target',          'null',        null,    null,       false,     false),
     ('on_event',            'target',          'null',        null,    null,       false,     false)
@@ -89,17 +89,23 @@ create or replace function rdq._default_limit(key text) returns integer
 language sql immutable
 return (rdq._default_settings() -> key)::integer;
 
--- The defaults as a constant, for the view rdq.queue_settings. That view cannot call _default_settings(): PostgreSQL
+-- Returns what each setting is for a queue that has not stored it. That is its default, except for dedupe_while: every
+-- new queue stores "waiting", so one without a row was created by a release whose default was "live".
+create or replace function rdq._unstored_settings() returns jsonb
+language sql immutable
+return rdq._default_settings() || '{"dedupe_while": "live"}';
+
+-- The same as a constant, for the view rdq.queue_settings. That view cannot call _unstored_settings(): PostgreSQL
 -- checks the functions of a view against its reader, who may have been granted the view by hand.
 do $$
 begin
   execute format(
-    'create or replace view rdq._setting_defaults as select %L::jsonb as settings', rdq._default_settings()
+    'create or replace view rdq._setting_defaults as select %L::jsonb as settings', rdq._unstored_settings()
   );
 end
 $$;
 
-comment on view rdq._setting_defaults is 'One row, with the default of each setting of a queue.';
+comment on view rdq._setting_defaults is 'One row, with what each setting is for a queue that has not stored it.';
 
 -- Returns settings in the form in which they are stored, with the default in place of null. Refuses (RD002) unknown
 -- settings and invalid values.
@@ -291,7 +297,7 @@ declare
   empty_row constant rdq.queue := jsonb_populate_record(null::rdq.queue, '{}');
   column_names constant text[] := array(select jsonb_object_keys(to_jsonb(empty_row)));
 begin
-  return (rdq._default_settings() - column_names)
+  return (rdq._unstored_settings() - column_names)
     || coalesce((select jsonb_object_agg(s.setting, s.target) from rdq.event_target s where s.queue = name), '{}')
     || coalesce((
       select jsonb_object_agg(s.setting, s.value) from rdq.queue_setting s
