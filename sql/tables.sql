@@ -892,6 +892,26 @@ create table rdq.event_target (
   check (setting in ('on_dead', 'on_event'))
 );
 
+-- What has become of the event of on_dead for a task's latest death. engine/dead_event.sql explains the states.
+create table rdq.dead_event (
+  task_id uuid not null,
+  queue text collate "C" not null,
+  life integer not null,
+  state text collate "C" not null,
+  -- The last three are null once the event was sent. key_hash is that of rdq.key_end.
+  dead_at timestamptz,
+  held_until timestamptz,
+  key_hash bytea,
+  primary key (task_id),
+  check (state in ('HELD', 'DORMANT', 'SENT', 'UNKNOWN'))
+) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+-- The held events that are due because "within" was lowered.
+create index dead_event_by_death on rdq.dead_event (queue, dead_at) where state = 'HELD';
+-- The held events that are due.
+create index dead_event_by_end on rdq.dead_event (queue, held_until) where state = 'HELD';
+-- The held events that a newer task's success drops.
+create index dead_event_by_key on rdq.dead_event (key_hash) where state = 'HELD' and key_hash is not null;
+
 -- Events that a tick has yet to submit.
 create table rdq.outbox (
   at timestamptz not null default clock_timestamp(),

@@ -35,7 +35,8 @@ TABLES: Final = {
     "base/": "queue task attempt stack loose_stack access token token_use ended_session audit",
     "engine/": "queue_setting due lease dead archived dedupe edited tally claim_request "
     "low_water spared runner streak endpoint redriven death_count event_target outbox "
-    "outcome key_end withdrawal horizon lane_floor upkeep_mark saved_value parked_deadline",
+    "outcome key_end withdrawal horizon lane_floor upkeep_mark saved_value parked_deadline "
+    "dead_event",
     "lanes/": "lane turn gate gate_spill stopping",
     # An envelope carries the origin, a filter can name a run, and brokers correct a run's counts.
     "letters/": "origin run",
@@ -77,6 +78,7 @@ EXCEPTIONS: Final = {
     ("_redriving_until", "run"): "A strict lane must know whether a run may yet send its letters.",
     ("_overrules_until", "run"): _OVERRULES,
     ("_overruled_until", "run"): _OVERRULES,
+    ("_hold_dead_events", "_may_recover"): "A dead event is held while recovery may send its task.",
     ("_resumed_extra", "incident_record"): _STOPPED,
     ("_resumed_extra", "recovery_cause"): _STOPPED,
     ("_resumed_extra", "recovery_task"): _STOPPED,

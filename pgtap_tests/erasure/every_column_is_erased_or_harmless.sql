@@ -6,7 +6,7 @@ create temporary table declared as
 select split_part(c.name, '.', 1) as relation, split_part(c.name, '.', 2) as name
 from regexp_split_to_table(
   -- Deleted with the task. Terms are masked in the errors of other tasks.
-  'task.payload task.content_type task.headers task.dedupe_key task.lane task.first_payload_hash dedupe.key_hash
+  'task.payload task.content_type task.headers task.dedupe_key task.lane task.first_payload_hash dedupe.key_hash dead_event.key_hash
   attempt.error_type attempt.message attempt.stack attempt.detail stack.content dead.error_type dead.message archived.error_type archived.message
   origin.likeness origin.content trip.digest trip.full_digest trip.locator run_edit.edit
   saved_value.value saved_value.problem saved_value.began_with '

@@ -87,7 +87,7 @@ class Workload:
     def turn_on_recovery(self, db: psycopg.Connection) -> None:
         db.execute("select rdq.create_queue(%s)", [DEATHS])
         for queue in RECOVERING:
-            # First, so that every letter which may recover has an event with its time of death.
+            # First, so that a letter which dies before `recover` has an event that forbids it.
             db.execute("select rdq.alter_queue(%s, %s)", [queue, json.dumps(ANNOUNCED)])
             record(self._file, {"op": "recover", "queue": queue, "start": now()})
             db.execute("select rdq.alter_queue(%s, %s)", [queue, json.dumps(RECOVERY)])

@@ -5,11 +5,9 @@ import "slices"
 // A life is the attempts of a task between two redrives, without the releases, which are free.
 type life struct {
 	attempts []*record
-	spent    int // how many of them have spent the budget
-	beyond   int // the place of the first that came after the budget was spent, or 0
-	// The time of the death that was announced before that attempt, or 0.
-	// A report ends an attempt some time before it buries the task, so the attempts do not show it.
-	diedAt int64
+	spent    int   // how many of them have spent the budget
+	beyond   int   // the place of the first that came after the budget was spent, or 0
+	toldAt   int64 // the time of its event of on_dead, or 0
 }
 
 func (t *task) life(number int32, budget int) (l life) {
@@ -27,8 +25,8 @@ func (t *task) life(number int32, budget int) (l life) {
 		l.attempts = append(l.attempts, a)
 	}
 	for _, c := range t.calls {
-		if c.Op == "death" && c.Life == number && l.beyond > 0 && c.End <= l.attempts[l.beyond].Start {
-			l.diedAt = c.End
+		if c.Op == "death" && c.Life == number {
+			l.toldAt = c.End
 		}
 	}
 	return l
@@ -79,7 +77,9 @@ func (l life) hasForbidden(recoversFrom int64) bool {
 			return true
 		case i > 0 && l.attempts[i-1].Class == "PERMANENT":
 			return true
-		case isLetter && (!hasFailed || l.diedAt < recoversFrom):
+		case l.toldAt > 0 && a.Start > l.toldAt:
+			return true
+		case isLetter && (!hasFailed || a.End < recoversFrom):
 			return true
 		case isLetter && vanished >= vanishLimit:
 			return true

@@ -285,10 +285,10 @@ func TestRecoveryAddsAttemptsOnlyWhereItMay(t *testing.T) {
 		"it is recovered":            {succeeds, nil},
 		"it is cancelled while out":  {meets(record{Op: "cancel"}), nil},
 		"the queue does not recover": {func(s *story) { s.setting.Queue = "other" }, []rule{forbidden}},
-		"it died before the setting": {func(s *story) { s.setting.Start = 25 }, []rule{forbidden}},
+		"it died before the setting": {func(s *story) { s.setting.Start, s.event.End = 25, 24 }, []rule{forbidden}},
 		"it was buried just after":   {func(s *story) { s.setting.Start = 23 }, nil},
-		"its death was not told":     {func(s *story) { s.event.Life = 1 }, []rule{forbidden}},
-		"only a later death is told": {func(s *story) { s.setting.Start, s.event.End, s.event.Reason = 25, 33, "PERMANENT" }, []rule{forbidden}},
+		"its event is still held":    {func(s *story) { s.event.Life = 1 }, nil},
+		"it is sent after its event": {thenSucceeds(func(s *story) { s.event.End = 33 }), []rule{forbidden}},
 		"its last attempt vanished":  {func(s *story) { s.attempts[1].Outcome = "LEASE_EXPIRED" }, nil},
 		"it died of its crashes":     {func(s *story) { s.attempts[0].Outcome, s.attempts[1].Outcome = "LEASE_EXPIRED", "LEASE_EXPIRED" }, []rule{forbidden}},
 		"its probe vanished once":    {thenSucceeds(func(s *story) { s.attempts[2].Outcome = "LEASE_EXPIRED" }), nil},
@@ -304,7 +304,7 @@ func TestRecoveryAddsAttemptsOnlyWhereItMay(t *testing.T) {
 			s := story{
 				setting: &record{Op: "recover", Start: 1},
 				row:     &record{Op: "task", Outcome: "DEAD", Reason: "EXHAUSTED", End: 22},
-				event:   &record{Op: "death", Reason: "EXHAUSTED", End: 24},
+				event:   &record{Op: "death", Reason: "EXHAUSTED", End: 50},
 			}
 			for n := range int32(3) {
 				at := int64(10 + 10*n)

@@ -1,7 +1,8 @@
 -- Cancel: ends a task that may still run. It becomes a dead letter with the reason CANCELLED, so nothing is lost.
 --
 -- A dead letter can be cancelled too, if recovery (the automatic redrive) may still send it. Its death is not counted
--- or announced a second time. Its dead_at becomes the time of the cancel, so a redrive that began earlier skips it.
+-- a second time, and its held event is sent. Its dead_at becomes the time of the cancel, so a redrive that began
+-- earlier skips it.
 
 create or replace function rdq.cancel(task_id uuid, reason text default null) returns void
 language plpgsql security definer
@@ -62,6 +63,7 @@ declare
   leases rdq.lease[] := '{}';
   tickets rdq.due[];
   locked rdq.dead[];
+  marked rdq.dead[];
 begin
   -- Locks the leases in the order of their ids, as _take_leases() does. Skips what is locked.
   select array_agg(l.task_id), array_agg(l.claim_token) into held, tokens
@@ -90,24 +92,26 @@ begin
     array[jsonb_build_object('message', rdq._clip_message(concat_ws(': ', 'cancelled by ' || rdq._actor(), reason)))], r.forced
   )
   -- out_ids are dead letters that recovery has sent for an extra attempt. They get no forced reason, so _conclude()
-  -- puts them back into rdq.dead as they were, and the last statement marks them as CANCELLED.
+  -- puts them back into rdq.dead as they were, and the update below marks them as CANCELLED.
   from unnest(leases) l, lateral (select case when l.task_id <> all (out_ids) then 'CANCELLED' end) r (forced)
   group by r.forced;
   if tickets is not null then
     perform rdq._bury(array(select rdq._new_death(d.task_id, d.queue, d.life, 'CANCELLED') from unnest(tickets) d));
   end if;
   locked := array(select d from rdq.dead d where d.task_id = any (pending) and (d.reason <> 'CANCELLED') is true for update skip locked);
-  return query
-  with marked as (
+  with changed as (
     update rdq.dead d set reason = 'CANCELLED', dead_at = moment
     where d.task_id = any (array(
       select c.task_id
       from (select l.queue, array_agg(l.task_id) as ids from unnest(locked) l group by 1) l, rdq._eligibility(l.queue, l.ids) c
       where c.verdict in ('now', 'later') or c.task_id = any (out_ids)
     ))
-    returning d.queue, d.task_id
+    returning d as letter
   )
-  select m.queue, m.task_id from marked m
+  select array_agg(c.letter) into marked from changed c;
+  perform rdq._send_held_events(array(select m.task_id from unnest(marked) m)) where marked is not null;
+  return query
+  select m.queue, m.task_id from unnest(marked) m
   union
   select l.queue, l.task_id from unnest(leases) l
   union all

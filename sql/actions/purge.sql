@@ -100,6 +100,7 @@ begin
       from rdq.dead d
       where d.task_id = any (dead) and coalesce(d.blocks, false)
       having count(*) > 0;
+      perform rdq._send_held_events(dead);
     end if;
     return query
     delete from rdq.dead d where d.task_id = any (dead) returning d.task_id, d.queue, 'DEAD', d.reason;

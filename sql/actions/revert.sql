@@ -209,7 +209,7 @@ begin
     'blocks', (o.letter).blocks and not coalesce((o.route -> 'has_left')::boolean, false)
       and (select rdq._waits_for_dead(q) from rdq.queue q where q.queue = (o.letter).queue)
   )) d;
-  perform rdq._free_keys(task_ids);
+  perform rdq._free_keys(task_ids), rdq._wake_dead_events(task_ids);
   -- Recovery may have dropped these tasks while they were redriven. A note in rdq.outcome makes it look at them again.
   perform rdq._note_again((o.letter).queue, 'MOVED', array_agg(o.task_id))
   from unnest(sent) o

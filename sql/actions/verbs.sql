@@ -76,6 +76,7 @@ begin
       from rdq._cancel_many(movable, case when 'running' <> all (run.states) then '{}' else movable end, cardinality(task_ids), run.reason) c;
     when run.verb = 'archive' then
       select array_agg(a.task_id), array_agg(a.queue) into moved, queues from rdq._archive(movable, run.began_at) a;
+      perform rdq._send_held_events(moved);
     when run.verb = 'restore' then
       select array_agg(a.task_id), array_agg(a.queue) into moved, queues from rdq._restore(task_ids) a;
     when run.verb = 'purge' then

@@ -63,6 +63,14 @@ as $$
       ('dead', 'dead_to_withdraw',
         'create index dead_to_withdraw on rdq.dead (hashtextextended(queue, 0::bigint), task_id) where '
         'coalesce(blocks or reason <> ''CANCELLED'', false)'),
+      ('dead_event', 'dead_event_by_death',
+        'create index dead_event_by_death on rdq.dead_event (queue, dead_at) where state = ''HELD'''),
+      ('dead_event', 'dead_event_by_end',
+        'create index dead_event_by_end on rdq.dead_event (queue, held_until) where state = ''HELD'''),
+      ('dead_event', 'dead_event_by_key',
+        'create index dead_event_by_key on rdq.dead_event (key_hash) where state = ''HELD'' and key_hash is not'
+        ' null'),
+      ('dead_event', 'dead_event_pkey', 'primary key (task_id)'),
       ('death_count', 'death_count_by_time',
         'create index death_count_by_time on rdq.death_count (queue, last_at) where folded'),
       ('death_count', 'death_count_pkey', 'primary key (queue, folded, fingerprint, last_at, id)'),

@@ -107,6 +107,8 @@ begin
   insert into rdq.dead (task_id, queue, handler, life, dead_at, reason, fingerprint)
   select w.task_id, w.queue, '', w.life, clock_timestamp(), 'CANCELLED', '' from waiting w;
   perform rdq._free_keys(taken);
+  -- A held event travels in the envelope, so the purge must not send it.
+  delete from rdq.dead_event e where e.task_id = any (taken);
   perform rdq._check_conserved(taken, (select count(*) from rdq._purge(taken)));
   perform rdq._audit('drain', queue => e.queue, affected => e.tasks, reason => 'moved to another node')
   from (select e ->> 'queue', count(*) from unnest(envelopes) e group by 1) e (queue, tasks);
@@ -128,9 +130,15 @@ create or replace function rdq._patient_version() returns jsonb
 language sql immutable
 return jsonb '1.2';
 
--- Returns the keys that a move adds to an envelope: envelope_version, if the task needs a newer node, and for_recovery.
--- The latter has those columns of the task's attempts that an envelope lacks, and by which recovery decides whether and
--- when to send the task.
+-- Returns the envelope_version of a moving task whose dead event is held. An older node would never send the event. It
+-- does not know this version, and so refuses the task.
+create or replace function rdq._holding_version() returns jsonb
+language sql immutable
+return jsonb '1.3';
+
+-- Returns the keys that a move adds to an envelope: envelope_version, if the task needs a newer node; dead_event, its
+-- row of that table; and for_recovery. The last has those columns of the task's attempts that an envelope lacks, and by
+-- which recovery decides whether and when to send the task.
 create or replace function rdq._fields_of_move(envelope jsonb) returns jsonb
 language plpgsql stable
 -- Runs with the settings of _take_out(). Reads attempt_pkey.
@@ -138,14 +146,17 @@ as $$
 declare
   has_policy constant boolean := envelope ->> 'status' <> 'SUCCEEDED'
     and rdq._handler_policy(envelope ->> 'queue', envelope ->> 'handler') <> rdq._queue(envelope ->> 'queue');
+  event constant jsonb := (select to_jsonb(e) from rdq.dead_event e where e.task_id = (envelope ->> 'id')::uuid);
 begin
   return (
     select jsonb_strip_nulls(jsonb_build_object(
       'envelope_version',
       case
+        when event ->> 'state' = 'HELD' then rdq._holding_version()
         when bool_or(a.detail ?| rdq._mark_keys()) or has_policy then rdq._patient_version()
         when envelope ? 'saved' or bool_or(rdq._is_snooze(a.outcome, a.error_type)) then rdq._resuming_version()
       end,
+      'dead_event', event,
       'for_recovery',
       jsonb_agg(jsonb_build_object(
         'attempt_no', a.attempt_no, 'asked_until', a.asked_until, 'life_deadline', a.life_deadline,
@@ -187,7 +198,7 @@ begin
   for envelope in select e from jsonb_array_elements(envelopes) e order by (e ->> 'seq')::bigint loop
     recover_since := envelope ->> 'recover_since';
     envelope := envelope - 'recover_since';
-    if envelope -> 'envelope_version' in (rdq._resuming_version(), rdq._patient_version()) then
+    if envelope -> 'envelope_version' in (rdq._resuming_version(), rdq._patient_version(), rdq._holding_version()) then
       envelope := envelope || '{"envelope_version": 1}';
     end if;
     perform rdq._check_envelope(envelope);
@@ -202,6 +213,10 @@ begin
       perform rdq._import_task(envelope);
     end if;
     perform rdq._import_state(envelope, true);
+    delete from rdq.dead_event e where e.task_id = id;
+    insert into rdq.dead_event
+    select e.* from jsonb_populate_record(null::rdq.dead_event, envelope -> 'dead_event') e
+    where envelope ? 'dead_event';
     if envelope ? 'for_recovery' then
       update rdq.attempt a
       set (asked_until, life_deadline, is_refusal) = (moved.asked_until, moved.life_deadline, moved.is_refusal)

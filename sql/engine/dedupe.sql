@@ -97,6 +97,7 @@ begin
     from unnest(ended) e
     cross join lateral (select t.created_at from rdq.task t where t.id = e.task_id limit 1) t
     cross join lateral rdq._last_start(e.task_id, t.created_at) s (at);
+    perform rdq._drop_superseded_events(ended);
   end if;
 end
 $$;

@@ -38,6 +38,9 @@ begin
   if not is_bulk or exists (select from rdq.parked_deadline) then
     delete from rdq.parked_deadline p where p.task_id = any (task_ids);
   end if;
+  if not is_bulk or exists (select from rdq.dead_event) then
+    delete from rdq.dead_event e where e.task_id = any (task_ids);
+  end if;
   delete from rdq.edited e where e.task_id = any (task_ids);
   with gone as (delete from rdq.task t where t.id = any (task_ids) returning t.id, t.dedupe_key is not null as has_key)
   select array_agg(g.id) into keyed from gone g where g.has_key;

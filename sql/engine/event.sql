@@ -1,7 +1,7 @@
 -- Events: an event is a task. The transaction in which something happens submits one that describes it.
 --
 --   setting   kind            when
---   on_dead   dead            a task is buried
+--   on_dead   dead            a task is dead for good: dead_event.sql
 --   on_event  about causes    a tick decides: incidents/notify.sql
 --             redrive_halted  a bulk redrive halts
 --             breaker_opened  a closed breaker opens
@@ -10,23 +10,6 @@
 -- submits it later, and the doctor reports that.
 --
 -- An event task has the header rdq.event, which no producer can set. Its death is no event.
-
--- Submits the events of tasks that _bury() has just buried and counted.
-create or replace function rdq._tell_deaths(task_ids uuid[]) returns void
-language plpgsql
--- Runs with the settings of _bury().
-as $$
-begin
-  perform rdq._emit(s.hook, array_agg(rdq._death_event('dead', d.letter) order by i.place))
-  from unnest(task_ids) with ordinality as i (id, place)
-  cross join lateral (select d as letter from rdq.dead d where d.task_id = i.id limit 1) d
-  cross join lateral (
-    select s as hook from rdq.event_target s where s.queue = (d.letter).queue and s.setting = 'on_dead' and s.target is not null offset 0
-  ) s
-  where (select t.headers ? 'rdq.event' from rdq.task t where t.id = i.id) is not true
-  group by s.hook;
-end
-$$;
 
 -- Submits the event of a breaker that was closed, and has just opened.
 create or replace function rdq._tell_breaker(gate rdq.gate, reason text) returns void

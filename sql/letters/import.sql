@@ -361,6 +361,8 @@ begin
     else
       insert into rdq.archived select (letter).*;
     end if;
+    -- Where the letter comes from, its event was sent or will be, at the latest when it is purged there.
+    perform rdq._note_announced(array[rdq._letter(letter)]) where (rdq._on_dead(settings.queue)).queue is not null;
   end if;
 end
 $$;

@@ -49,7 +49,8 @@ declare
         (24, '{withdrawal}'::name[]),
         (26, '{incident_news}'),
         (27, '{gate_spill, horizon, lane_floor, upkeep_mark}'),
-        (30, '{parked_deadline, saved_value}')
+        (30, '{parked_deadline, saved_value}'),
+        (42, '{dead_event}')
     ) t (revision, names)
     where t.revision > revision_before
   );

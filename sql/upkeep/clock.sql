@@ -54,6 +54,12 @@ begin
         set claimed_at = moment, expires_at = moment + (s.expires_at - s.claimed_at)
         where s.claim_token = any (array(select o.claim_token from rdq.stopping o where o.claim_token = any (wrong.ids) for update skip locked));
       when 'dead letter' then
+        update rdq.dead_event e
+        set dead_at = moment, held_until = e.held_until - (e.dead_at - moment)
+        where e.task_id = any (array(
+          select o.task_id from rdq.dead_event o
+          where o.task_id = any (wrong.ids) and (o.dead_at > moment) is true for update skip locked
+        ));
         update rdq.dead d
         set dead_at = least(d.dead_at, moment)
         where d.task_id = any (array(select o.task_id from rdq.dead o where o.task_id = any (wrong.ids) order by 1 for update skip locked));

@@ -11,6 +11,7 @@ as $$
   insert into rdq.origin values (id, 'likeness', 'content');
   insert into rdq.trip (task_id, attempt_no, queue, claimed_at, digest, full_digest) values (id, 1, 'q', now(), 'a', 'b');
   insert into rdq.parked_deadline values (id, 0, 'infinity');
+  insert into rdq.dead_event values (id, 'q', 0, 'DORMANT');
   insert into rdq.tally (task_id, attempt_no, life, first_no, runs, rungs, releases, ambiguous, vanished)
   values (id, 0, 0, 1, 0, 0, 0, 0, 0);
   -- A value that is older than its task does not keep a withdrawal from deleting the task.
@@ -21,6 +22,7 @@ create temp view left_behind as
 select 'edited' as name from rdq.edited union all select 'origin' from rdq.origin
 union all select 'trip' from rdq.trip union all select 'parked_deadline' from rdq.parked_deadline
 union all select 'tally' from rdq.tally union all select 'saved_value' from rdq.saved_value
+union all select 'dead_event' from rdq.dead_event
 union all select 'attempt' from rdq.attempt union all select 'withdrawal' from rdq.withdrawal;
 
 select rdq.submit('q', 'h', 'x', dedupe_key => 'k') as id \gset

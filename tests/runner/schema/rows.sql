@@ -233,7 +233,8 @@ select count(*) from rdq.claim_ahead('{ahead}', 'prefetcher', 1);
 
 select to_regclass('rdq.withdrawal') is not null as since_revision_24,
   to_regclass('rdq.horizon') is not null as since_revision_27,
-  to_regclass('rdq.saved_value') is not null as since_revision_30 \gset
+  to_regclass('rdq.saved_value') is not null as since_revision_30,
+  to_regclass('rdq.dead_event') is not null as since_revision_42 \gset
 
 \if :since_revision_24
 update rdq.source set awaited_groups = '{shipping}' where queue = 'billing';
@@ -254,6 +255,14 @@ select task_id as id, claim_token as token from rdq.claim('{mailings}', 'w') \gs
 select rdq.save_checkpoint(:'id', :'token', '60'), rdq.save_result(:'id', :'token', '"sent"');
 select rdq.snooze(:'id', :'token', '1 day');
 insert into rdq.parked_deadline values (:'id', 1, '2999-01-01');
+\endif
+
+\if :since_revision_42
+-- A letter whose dead event is held.
+select rdq.create_queue('parcels',
+  '{"recover": true, "max_attempts": 1, "on_dead": {"queue": "mailings", "handler": "refund"}}');
+select rdq.submit('parcels', 'h', 'x', dedupe_key => 'k');
+select rdq.fail(task_id, claim_token, 'Down', error_class => 'TRANSIENT') from rdq.claim('{parcels}', 'w');
 \endif
 
 -- This comes last, because a tick would delete it.

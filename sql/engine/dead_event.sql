@@ -1,0 +1,274 @@
+-- Dead events: the event of on_dead is final. Its handler may refund an order, so after it only a person runs the task.
+--
+-- The event of a letter that recovery may take is therefore held. A task's row in rdq.dead_event has a state:
+--
+--   HELD      the event waits for held_until. A cancel, an archive or a purge sends it sooner
+--   DORMANT   its time came after a delivery or a redrive. A revert of that redrive makes it HELD again
+--   SENT      recovery leaves the letter alone, whatever the settings become. An imported letter counts as SENT
+--   UNKNOWN   recovery has taken a letter without a row: one that died before on_dead was set, or before this table
+--             was there. Its event may have been sent, so it gets none in this life
+--
+-- A withdrawal or a superseding success deletes a HELD row, and each new death replaces the row. A row says nothing
+-- about a letter in another queue, to which a redrive has moved its task. Queues without on_dead have no rows.
+--
+-- Locks. Whoever sends an event has locked the letter's ticket, and so has recovery before it reads the state. So only
+-- one of them gets the letter. A row is written after its ticket was locked, except by a superseding success, which
+-- skips what is locked.
+
+-- Sends or holds the events of tasks that _bury() has just buried and counted.
+create or replace function rdq._tell_deaths(task_ids uuid[]) returns void
+language plpgsql
+-- Runs with the settings of _bury().
+as $$
+declare
+  letters rdq.dead[];
+  unheld rdq.dead[];
+begin
+  select array_agg(d.letter order by i.place) into letters
+  from unnest(task_ids) with ordinality as i (id, place)
+  cross join lateral (select d as letter from rdq.dead d where d.task_id = i.id limit 1) d
+  where (select t.headers ? 'rdq.event' from rdq.task t where t.id = i.id) is not true and (
+    select (e.state, e.queue, e.life) = ('UNKNOWN', (d.letter).queue, (d.letter).life)
+    from rdq.dead_event e
+    where e.task_id = i.id
+  ) is not true;
+  unheld := rdq._hold_dead_events(letters);
+  perform rdq._send_dead_events(unheld) where unheld <> '{}';
+end
+$$;
+
+-- Holds the events of those letters that recovery may take, for as long as it may. Returns the others, in their order.
+create or replace function rdq._hold_dead_events(letters rdq.dead[]) returns rdq.dead[]
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+declare
+  recovering record;
+  held uuid[] := '{}';
+begin
+  for recovering in
+    select l.queue, array_agg(l.task_id) as task_ids
+    from unnest(letters) l
+    group by l.queue
+    having exists (select from rdq._recover_setting(l.queue)) and (rdq._on_dead(l.queue)).target is not null
+  loop
+    with written as (
+      insert into rdq.dead_event (task_id, queue, life, state, dead_at, held_until, key_hash)
+      select d.task_id, d.queue, d.life, 'HELD', d.dead_at, r.until,
+        -- Nothing supersedes a letter that its strict lane waits for.
+        case when d.blocks is not true then
+          (select substr(rdq._key_hash(t.dedupe_key), 1, 8) from rdq.task t where t.id = d.task_id)
+        end
+      from rdq._may_recover(recovering.queue, recovering.task_ids) r
+      cross join lateral (select d.* from rdq.dead d where d.task_id = r.task_id limit 1) d
+      on conflict on constraint dead_event_pkey do update
+      set (queue, life, state, dead_at, held_until, key_hash)
+        = (excluded.queue, excluded.life, excluded.state, excluded.dead_at, excluded.held_until, excluded.key_hash)
+      returning dead_event.task_id
+    )
+    select held || array_agg(w.task_id) into held from written w;
+  end loop;
+  return array(select l from unnest(letters) l where l.task_id not in (select unnest(held)));
+end
+$$;
+
+-- Submits the events of letters to the targets that their queues have now, and records that. Where on_dead was removed,
+-- it forgets them.
+create or replace function rdq._send_dead_events(letters rdq.dead[]) returns void
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+declare
+  batch record;
+begin
+  for batch in
+    select rdq._on_dead(l.queue) as hook, array_agg(l::rdq.dead) as letters, array_agg(l.task_id) as task_ids
+    from unnest(letters) l
+    group by l.queue
+  loop
+    if (batch.hook).target is null then
+      delete from rdq.dead_event e where e.task_id = any (batch.task_ids);
+    else
+      perform rdq._note_announced(batch.letters);
+      perform rdq._emit(batch.hook, array(select rdq._death_event('dead', l) from unnest(batch.letters) l));
+    end if;
+  end loop;
+end
+$$;
+
+-- Records that recovery must leave these letters alone, because their events were sent, or may have been.
+create or replace function rdq._note_announced(letters rdq.dead[]) returns void
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+begin
+  insert into rdq.dead_event (task_id, queue, life, state)
+  select l.task_id, l.queue, l.life, 'SENT' from unnest(letters) l
+  on conflict on constraint dead_event_pkey do update
+  set (queue, life, state, dead_at, held_until, key_hash) = (excluded.queue, excluded.life, 'SENT', null, null, null);
+end
+$$;
+
+-- Returns the setting on_dead of a queue. Its queue is null if it was never set, and its target also after its removal.
+create or replace function rdq._on_dead(queue text) returns rdq.event_target
+language plpgsql stable
+as $$
+begin
+  return (select s from rdq.event_target s where s.queue = _on_dead.queue collate "C" and s.setting = 'on_dead');
+end
+$$;
+
+-- Returns one row if the event of a task's letter in this queue is in this state.
+create or replace function rdq._dead_event(task_id uuid, queue text, state text) returns setof rdq.dead_event
+language sql stable
+-- Inlined. "is true" leaves the planner only the primary key.
+as $$
+  select e.*
+  from rdq.dead_event e
+  where e.task_id = _dead_event.task_id
+    and (e.queue = _dead_event.queue collate "C" and e.state = _dead_event.state collate "C") is true
+  limit 1
+$$;
+
+-- Sends the events that are held for any of these letters, archived or not, whose tickets the caller has locked.
+create or replace function rdq._send_held_events(task_ids uuid[]) returns void
+language plpgsql
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  held constant uuid[] := array(
+    select e.task_id from rdq.dead_event e where e.task_id = any (task_ids) and (e.state = 'HELD') is true for update
+  );
+begin
+  if held <> '{}' then
+    perform rdq._send_dead_events(array(
+      select l.letter
+      from (
+        select d from rdq.dead d where d.task_id = any (held)
+        union all
+        select jsonb_populate_record(null::rdq.dead, to_jsonb(a)) from rdq.archived a where a.task_id = any (held)
+      ) l (letter)
+      cross join lateral rdq._dead_event((l.letter).task_id, (l.letter).queue, 'HELD') e
+      order by e.dead_at, e.task_id
+    ));
+  end if;
+end
+$$;
+
+-- A tick's work: in each of these queues, sends up to `most` held events whose time has come. It waits for no lock.
+-- Returns zero if there may be more, and otherwise null.
+create or replace function rdq._send_due_events(most integer, queues text[]) returns interval
+language plpgsql
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  hook rdq.event_target;
+  due uuid[];
+  letters rdq.dead[];
+  again_in interval;
+begin
+  for hook in select s.* from rdq.event_target s where s.queue = any (queues) and s.setting = 'on_dead' loop
+    due := rdq._lock_due_events(hook.queue, most);
+    continue when due = '{}';
+    letters := array(select d from rdq.dead d where d.task_id = any (due) and (d.queue = hook.queue) is true);
+    update rdq.dead_event e set state = 'DORMANT' where e.task_id = any (due);
+    -- Recovery is asked again, because "within" may have been raised.
+    perform rdq._send_dead_events(rdq._hold_dead_events(letters));
+    if cardinality(due) = most then
+      again_in := '0';
+    end if;
+  end loop;
+  return again_in;
+end
+$$;
+
+-- Locks up to `most` of a queue's held events whose time has come, with their tickets or successes, and returns
+-- the ids. It passes over a task that runs or is out for an extra attempt: it is open whether that stays dead.
+create or replace function rdq._lock_due_events(queue text, most integer) returns uuid[]
+language plpgsql
+-- Runs with the settings of _send_due_events().
+as $$
+declare
+  name constant text collate "C" := queue;
+  moment constant timestamptz := clock_timestamp();
+  -- held_until is too late if "within" has been lowered since.
+  oldest constant timestamptz := moment - (select s.within from rdq._recover_setting(name) s);
+  -- Reads dead_event_by_end and dead_event_by_death.
+  due constant uuid[] := array(
+    select e.task_id
+    from (
+      select e.task_id from rdq.dead_event e where e.queue = name and e.state = 'HELD' and e.held_until <= moment
+      union all
+      select e.task_id from rdq.dead_event e
+      where e.queue = name and e.state = 'HELD' and e.dead_at < oldest and (e.held_until > moment) is true
+    ) e
+    where (select true from rdq.lease l where l.task_id = e.task_id) is null and not rdq._is_out(e.task_id)
+    limit most
+  );
+  locked uuid[];
+begin
+  if due = '{}' then
+    return due;
+  end if;
+  locked := array(select d.task_id from rdq.dead d where d.task_id = any (due) for update skip locked)
+    || array(select d.task_id from rdq.due d where d.task_id = any (due) for update skip locked)
+    || array(
+      select a.task_id from rdq.attempt a
+      where a.task_id = any (due) and (a.outcome = 'SUCCEEDED') is true for update skip locked
+    )
+    || array(select a.task_id from rdq.archived a where a.task_id = any (due) for update skip locked);
+  return array(
+    select e.task_id from rdq.dead_event e
+    where e.task_id = any (locked) and (e.state = 'HELD' and not rdq._is_out(e.task_id)) is true
+    for update skip locked
+  );
+end
+$$;
+
+-- Holds again the events of letters that a revert has put back. The caller has their tickets.
+create or replace function rdq._wake_dead_events(task_ids uuid[]) returns void
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+begin
+  update rdq.dead_event e set state = 'HELD' where e.task_id = any (task_ids) and (e.state = 'DORMANT') is true;
+end
+$$;
+
+-- Drops the held events of letters whose work a newer task has done. `ended` held the keys of tasks that have just
+-- succeeded or died.
+create or replace function rdq._drop_superseded_events(ended rdq.dedupe[]) returns void
+language plpgsql
+-- Runs with the settings of _end_keys(). Reads dead_event_by_key.
+as $$
+begin
+  delete from rdq.dead_event e
+  where e.ctid = any (array(
+    select older.place
+    from unnest(ended) k
+    cross join lateral (
+      select t.created_at from rdq.task t
+      where t.id = k.task_id
+        and (select a.outcome from rdq.attempt a where a.task_id = t.id order by a.attempt_no desc limit 1)
+          = 'SUCCEEDED'
+      limit 1
+    ) newer
+    cross join lateral rdq._last_start(k.task_id, newer.created_at) s (at)
+    cross join lateral (
+      select o.ctid as place
+      from rdq.dead_event o
+      where o.key_hash = substr(k.key_hash, 1, 8) and o.state = 'HELD'
+        and (o.queue = k.queue and o.dead_at < s.at) is true
+        and (select t.created_at < newer.created_at from rdq.task t where t.id = o.task_id)
+      for update skip locked
+    ) older
+  ));
+end
+$$;
