@@ -30,6 +30,9 @@ import rdq.internal.Sql;
  *
  * <p>It has one outcome to report, or none if the handler's transaction has completed the task. After a timeout it has
  * two: the timeout, which keeps the task's place in its lane, and then the handler's end, which frees that place.
+ *
+ * <p>It is the context of the handler's own code, and notes whether that was told to stop. Such a handler may return with
+ * its work half done, so it cannot succeed. Middleware gets a {@link MiddlewareContext}.
  */
 final class Attempt implements TaskContext {
   private static final Logger LOG = LoggerFactory.getLogger(Worker.class);
@@ -47,13 +50,16 @@ final class Attempt implements TaskContext {
   private final Deque<Outcome> outcomes = new ArrayDeque<>(2);
   private volatile long renewedAt;
   private volatile boolean cancelled;
+  private volatile boolean told;
   private volatile boolean transactional;
+  private volatile Thread inHandler;
   private Checkpoints checkpoints;
   private Thread thread;
   private Runnable onInterrupt = () -> {};
   private Supplier<Future<?>> clock;
   private Future<?> alarm;
   private long endedAt = Clock.NEVER;
+  private boolean begun;
   private boolean observed;
   private boolean interrupted;
   private boolean timedOut;
@@ -105,17 +111,31 @@ final class Attempt implements TaskContext {
     clock = timer;
     Outcome outcome = new Outcome.Failed(Map.of("type", "unknown", "message", "the error could not be described"));
     try {
-      begin();
+      takeThread();
       startClock();
       handler.run();
-      // Many handlers answer an interrupt by returning, with their work half done.
-      outcome = isCompleting() ? null : isInterrupted() ? CANCELLED : new Outcome.Succeeded();
+      outcome = isCompleting() ? null : mayBeUnfinished() ? CANCELLED : new Outcome.Succeeded();
     } catch (Throwable error) {
       outcome = judge(error);
     } finally {
       stopClock();
       end(outcome);
     }
+  }
+
+  /** Runs the handler's own code, which comes after the middleware, the decoding and the start of a transaction. */
+  void runOwnCode(Rdq.Work code) throws Exception {
+    begin();
+    inHandler = Thread.currentThread();
+    try {
+      code.run();
+    } finally {
+      inHandler = null;
+    }
+  }
+
+  boolean isCalledByHandler() {
+    return inHandler == Thread.currentThread();
   }
 
   /** Gives the handler its whole timeout from now on. */
@@ -142,6 +162,15 @@ final class Attempt implements TaskContext {
 
   @Override
   public boolean isCancelled() {
+    if (!shouldStop()) {
+      return false;
+    }
+    told = true;
+    return true;
+  }
+
+  /** Answers as {@link #isCancelled} does, for those whose question leaves the outcome as it is. */
+  boolean shouldStop() {
     // A lease that has run out unrenewed may be somebody else's by now. But its result may still count, so no interrupt.
     if (Clock.now() > renewedAt + lease) {
       cancelled = true;
@@ -158,7 +187,7 @@ final class Attempt implements TaskContext {
       String sql = "select rdq.complete(?::uuid, ?::uuid)";
       if (!beginCompleting() || !Sql.query(connection, row -> row.getBoolean(1), sql, task.id(), token).get(0)) {
         cancelled = true;
-        throw new CancellationException("this attempt no longer holds the task");
+        throw new CancellationException("this attempt was told to stop, or no longer holds the task");
       }
     } catch (SQLException e) {
       throw new RdqException(e);
@@ -212,7 +241,7 @@ final class Attempt implements TaskContext {
     }
   }
 
-  /** Asks the handler to stop. Its result still counts. */
+  /** Asks the handler to stop. It can still succeed if it does not look. */
   void cancel() {
     cancelled = true;
   }
@@ -257,7 +286,7 @@ final class Attempt implements TaskContext {
   /** Gives up on a handler that still runs at the end of a shutdown. After a timeout, it keeps its place. */
   synchronized void abandon() {
     if (thread != null) {
-      LOG.warn("The handler of {} ignores its interrupt, and the task will run again. End this process.", task);
+      LOG.warn("The handler of {} ignores its interrupt, and the task may run again. End this process.", task);
     }
     end(timedOut ? null : CANCELLED);
   }
@@ -265,7 +294,7 @@ final class Attempt implements TaskContext {
   /** Ends the attempt, unless it has ended. A null outcome needs no report. */
   synchronized void end(Outcome outcome) {
     if (!ended && outcome != null) {
-      outcomes.add(outcome);
+      outcomes.add(begun && outcome instanceof Outcome.Released released ? released.begun() : outcome);
       // After a timeout or a loss, the release only frees the task's place.
       if (outcome instanceof Outcome.Released released && !timedOut && !lost) {
         LOG.warn("Handing back {}: {}{}", task, released.reason(), released.cause() == null ? "" : ": " + released.cause());
@@ -303,9 +332,20 @@ final class Attempt implements TaskContext {
     return ended && outcomes.isEmpty();
   }
 
-  private synchronized void begin() {
+  private synchronized void takeThread() {
     throwIfInterrupted();
     thread = Thread.currentThread();
+  }
+
+  /** An attempt is interrupted before it is abandoned, so no handler begins after a release has said that it had not. */
+  private synchronized void begin() {
+    throwIfInterrupted();
+    begun = true;
+  }
+
+  /** Many handlers answer an interrupt or a cancel by returning, and middleware may skip the handler for that reason. */
+  private synchronized boolean mayBeUnfinished() {
+    return interrupted || told || cancelled && !begun;
   }
 
   /** The action must not block. */
@@ -321,7 +361,7 @@ final class Attempt implements TaskContext {
   }
 
   private synchronized boolean beginCompleting() {
-    completing = !interrupted;
+    completing = !interrupted && !told;
     return completing;
   }
 

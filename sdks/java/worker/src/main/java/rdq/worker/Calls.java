@@ -94,8 +94,8 @@ final class Calls {
     } else if (outcome instanceof Outcome.Released released) {
       var verdicts = new HashMap<UUID, Verdict>();
       session.query(row -> verdicts.put(row.getObject(1, UUID.class), new Verdict(false, null, row.getString(2))),
-          "select task_id, dead_reason from rdq.hand_back(" + CLAIMS + ", ?::text, make_interval(secs => ?::float8))",
-          Attempt.ids(group), tokens, tokens, released.reason(), Sql.seconds(released.delay()));
+          "select task_id, dead_reason from rdq.hand_back(" + CLAIMS + ", ?::text, make_interval(secs => ?::float8), ?::boolean)",
+          Attempt.ids(group), tokens, tokens, released.reason(), Sql.seconds(released.delay()), released.hasBegun());
       group.forEach(attempt -> observer.ended(attempt, verdicts.getOrDefault(attempt.task().id(), Verdict.STALE)));
     } else {
       String failure = outcome instanceof Outcome.Failed failed ? Json.write(failed.failure()) : null;

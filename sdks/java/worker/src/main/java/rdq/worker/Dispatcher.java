@@ -71,7 +71,8 @@ final class Dispatcher implements AutoCloseable {
   private Rdq.Work from(int index, Attempt attempt, Settings.Body body) {
     return index == settings.middleware().size()
         ? () -> body.run(attempt)
-        : () -> settings.middleware().get(index).around(attempt.task(), attempt, from(index + 1, attempt, body));
+        : () -> settings.middleware().get(index)
+            .around(attempt.task(), new MiddlewareContext(attempt), from(index + 1, attempt, body));
   }
 
   @Override

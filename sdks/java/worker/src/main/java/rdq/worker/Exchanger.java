@@ -416,7 +416,7 @@ final class Exchanger implements Runnable {
 
   private void leave() {
     if (!held.isEmpty()) {
-      LOG.warn("Stopping with {} attempts unreported. Their tasks will run again when the leases expire.", held.size());
+      LOG.warn("Stopping with {} attempts unreported. Their tasks may run again when the leases expire.", held.size());
     }
     try {
       if (session.isConnected()) {

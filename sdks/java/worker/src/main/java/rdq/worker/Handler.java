@@ -7,6 +7,9 @@ package rdq.worker;
  */
 @FunctionalInterface
 public interface Handler<T> {
-  /** Succeeds by returning, and fails by throwing anything. A {@link rdq.TaskException} says what happens next. */
+  /**
+   * Succeeds by returning, unless it was {@linkplain TaskContext#isCancelled told to stop}, and fails by throwing anything.
+   * A {@link rdq.TaskException} says what happens next.
+   */
   void handle(Task<T> task, TaskContext context) throws Exception;
 }

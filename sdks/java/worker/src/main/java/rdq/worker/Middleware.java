@@ -7,7 +7,7 @@ import rdq.Rdq;
 public interface Middleware {
   /**
    * Calls {@code next}, which decodes the payload and runs the handler. Throw on what it throws, or the attempt counts
-   * as a success.
+   * as a success. To ask the context whether it is cancelled does not change the outcome of a handler.
    */
   void around(Task<byte[]> task, TaskContext context, Rdq.Work next) throws Exception;
 }

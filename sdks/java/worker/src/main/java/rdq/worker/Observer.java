@@ -64,7 +64,7 @@ final class Observer {
   private void measure(Attempt attempt, String outcome, Verdict verdict) {
     Task<?> task = attempt.task();
     add(task, "rdq_attempts_total", Map.of("outcome", outcome, "error_class", Objects.toString(verdict.errorClass(), "")), 1);
-    if (attempt.outcome() instanceof Outcome.Snoozed && verdict.deadReason() != null) {
+    if (!verdict.stale() && verdict.deadReason() != null) {
       add(task, "rdq_dead_letters_total", Map.of("reason", verdict.deadReason()), 1);
     }
     if (verdict.stale() || outcome.equals("RELEASED")) {
@@ -72,8 +72,9 @@ final class Observer {
     }
     add(task, "rdq_attempt_duration_seconds", Map.of(), attempt.seconds());
     if (verdict.deadReason() != null) {
-      add(task, "rdq_dead_letters_total", Map.of("reason", verdict.deadReason()), 1);
-    } else if (verdict.errorClass() != null) {
+      return;
+    }
+    if (verdict.errorClass() != null) {
       add(task, "rdq_retries_total", Map.of(), 1);
     } else if (task.attemptNo() > 1) {
       add(task, "rdq_successes_after_retry_total", Map.of(), 1);

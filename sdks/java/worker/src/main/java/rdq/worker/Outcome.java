@@ -22,8 +22,15 @@ sealed interface Outcome {
   /** The handler has asked to wait. The reason may be empty. */
   record Snoozed(String reason, Duration delay) implements Outcome {}
 
-  /** The task is handed back, which costs it no attempt. The history gets the reason, and the log also its cause, if any. */
-  record Released(String reason, Duration delay, String cause) implements Outcome {
+  /**
+   * The task is handed back. The history gets the reason, and the log also its cause, if any. Once the handler's own code
+   * has begun, the database does not repeat a task that must run only once.
+   */
+  record Released(String reason, Duration delay, String cause, boolean hasBegun) implements Outcome {
+    Released(String reason, Duration delay, String cause) {
+      this(reason, delay, cause, false);
+    }
+
     Released(String reason, Duration delay) {
       this(reason, delay, null);
     }
@@ -31,6 +38,10 @@ sealed interface Outcome {
     /** During a deploy, a newer worker may be able to run the task. Without the delay, we would claim it again at once. */
     static Released forNewerWorker(String reason) {
       return new Released(reason, Duration.ofMinutes(1));
+    }
+
+    Released begun() {
+      return new Released(reason, delay, cause, true);
     }
   }
 }

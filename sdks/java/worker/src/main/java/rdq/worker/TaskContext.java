@@ -37,7 +37,10 @@ public interface TaskContext {
   /**
    * Tells whether the handler should stop: the worker is shutting down, the lease is lost or has run out, an operator
    * has cancelled the task, or the timeout has passed. Once the result can no longer count, the handler's thread is
-   * interrupted as well. Until then, returning is a success, so stop with {@link #throwIfCancelled}.
+   * interrupted as well.
+   *
+   * <p>A handler that was told true cannot succeed. If it returns, its task is released, and its transaction rolled back.
+   * So ask before a step, and not after the last.
    */
   boolean isCancelled();
 
@@ -57,7 +60,7 @@ public interface TaskContext {
    * and let an exception roll back. If you roll back and return normally, the task waits for its lease to expire. Use
    * read committed, because renewals of the lease conflict with higher levels.
    *
-   * @throws CancellationException if this attempt no longer holds the task
+   * @throws CancellationException if this attempt no longer holds the task, or its handler was told that it is cancelled
    * @throws IllegalStateException if the connection is in autocommit mode
    * @see Worker.Builder#handleInTransaction
    */

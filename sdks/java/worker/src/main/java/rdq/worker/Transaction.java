@@ -55,7 +55,7 @@ final class Transaction {
       attempt.stopClock();
       try {
         scope.run((connection, flush) -> within(connection, () -> {
-          handler.handle(task, attempt, guarded(connection));
+          attempt.runOwnCode(() -> handler.handle(task, attempt, guarded(connection)));
           // Now, so that the lease is locked only for the commit.
           flush.run();
         }));

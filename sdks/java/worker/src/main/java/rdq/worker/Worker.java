@@ -160,7 +160,10 @@ public final class Worker implements AutoCloseable {
      */
     public <T> Builder handle(TaskType<T> type, Handler<T> handler) {
       Objects.requireNonNull(handler, "handler");
-      return register(type, attempt -> handler.handle(decode(attempt, type), attempt));
+      return register(type, attempt -> {
+        Task<T> task = decode(attempt, type);
+        attempt.runOwnCode(() -> handler.handle(task, attempt));
+      });
     }
 
     /** Registers a handler that returns a future, for which its slot waits. */
