@@ -9,6 +9,7 @@ import java.util.UUID;
 import java.util.function.Consumer;
 import rdq.internal.Failure;
 import rdq.internal.Json;
+import rdq.internal.Names;
 import rdq.internal.Repeats;
 import rdq.internal.Sql;
 
@@ -31,7 +32,7 @@ public final class NewTask {
     return set("task_id", id);
   }
 
-  /** Submits nothing while a live task of the queue has the same key; or only a waiting one, by its dedupe_while. */
+  /** Joins a waiting task of this handler that has the same key; or also a running one, by the queue's dedupe_while. */
   public NewTask dedupeKey(String key) {
     return set("dedupe_key", key);
   }
@@ -72,8 +73,9 @@ public final class NewTask {
   }
 
   /**
-   * Records the failure that made you submit this work as attempt 1, which does not use up the budget. Outside a
-   * transaction, the submit then waits out a short outage, as a guard does. A {@link SnoozeException} only delays the task.
+   * Records the failure that made you submit this work as attempt 1. It does not use up the budget, unless the task's or
+   * its handler's own is 1. Outside a transaction, the submit then waits out a short outage, as a guard does. A
+   * {@link SnoozeException} only delays the task.
    */
   public NewTask error(Throwable error) {
     return set("error", SnoozeException.in(error).<Object>map(SnoozeException::delay).orElseGet(() -> Failure.of(error)));
@@ -96,13 +98,22 @@ public final class NewTask {
     return options.containsKey("error");
   }
 
-  Encoded encode(JsonCodec codec, Consumer<Map<String, String>> tracing, Repeats batch) {
-    var allHeaders = new HashMap<String, String>();
-    tracing.accept(allHeaders);
-    allHeaders.putAll(headers);
+  NewTask traced(Consumer<Map<String, String>> tracing) {
+    var all = new HashMap<String, String>();
+    tracing.accept(all);
+    all.putAll(headers);
+    return new NewTask(type, payload, all, options);
+  }
+
+  void requireStorable() {
+    Names.check(type);
+    Limits.check(options, headers);
+  }
+
+  Encoded encode(JsonCodec codec, Repeats batch) {
     var all = new HashMap<>(options);
-    if (!allHeaders.isEmpty()) {
-      all.put("headers", allHeaders);
+    if (!headers.isEmpty()) {
+      all.put("headers", headers);
     }
     if (all.get("error") instanceof Duration snooze) {
       // It is no failure, so no later task can name it by its position.

@@ -26,7 +26,6 @@ import rdq.NewTask.Encoded;
 import rdq.internal.Borrowed;
 import rdq.internal.Failure;
 import rdq.internal.Json;
-import rdq.internal.Names;
 import rdq.internal.Repeats;
 import rdq.internal.Running;
 import rdq.internal.Sql;
@@ -177,6 +176,7 @@ public final class Rdq {
    *
    * @return the task, or nothing if the work has succeeded
    * @throws InterruptedException if the work was interrupted; like an {@link Error}, that submits nothing
+   * @throws IllegalArgumentException before the work, if a name, option or header of the task could not be stored
    */
   public Optional<Submitted> guard(NewTask task, Work work) throws InterruptedException {
     Encoded encoded = encodeGuarded(task);
@@ -189,6 +189,7 @@ public final class Rdq {
    *
    * @return the task, or nothing if the work has succeeded
    * @throws InterruptedException if the work was interrupted; like an {@link Error}, that submits nothing
+   * @throws IllegalArgumentException before the work, if a name, option or header of the task could not be stored
    */
   public Optional<Submitted> guard(Connection connection, NewTask task, Work work) throws InterruptedException {
     Encoded encoded = encodeGuarded(task);
@@ -220,18 +221,18 @@ public final class Rdq {
   }
 
   private Encoded encode(NewTask task) {
-    return task.encode(codec, tracing, new Repeats());
+    return task.traced(tracing).encode(codec, new Repeats());
   }
 
   private List<Encoded> encodeAll(List<NewTask> tasks) {
     var batch = new Repeats();
-    return tasks.stream().map(task -> task.encode(codec, tracing, batch)).toList();
+    return tasks.stream().map(task -> task.traced(tracing).encode(codec, batch)).toList();
   }
 
   private Encoded encodeGuarded(NewTask task) {
-    Encoded encoded = encode(Running.lineage().map(routes -> task.header(Running.HANDED_BY, routes)).orElse(task));
-    Names.check(encoded.type());
-    return encoded;
+    NewTask traced = Running.lineage().map(routes -> task.header(Running.HANDED_BY, routes)).orElse(task).traced(tracing);
+    traced.requireStorable();
+    return traced.encode(codec, new Repeats());
   }
 
   private Submitted handOverOrThrow(Encoded task, Exception error, Function<Map<String, Object>, Submitted> store) {

@@ -15,7 +15,7 @@ public record Submitted(UUID id, Outcome outcome) {
     NEW,
     /** Nothing, because a task with this id was submitted before. */
     KNOWN,
-    /** Nothing, because a live task has this dedupe key. */
+    /** Nothing, because it has joined a task by its dedupe key. */
     JOINED
   }
 }

@@ -86,6 +86,7 @@ class FailedCallTest extends DatabaseTest {
 
   @Test
   void aGuardThatGivesUpOnALockStoresNothingLater() throws Exception {
+    configure("{\"dedupe_while\": \"live\"}");
     NewTask task = charge.with(new Charge(1)).dedupeKey("k");
     try (Connection held = pool.getConnection()) {
       held.setAutoCommit(false);

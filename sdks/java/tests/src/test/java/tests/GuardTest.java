@@ -2,15 +2,24 @@ package tests;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.fail;
 
 import java.lang.reflect.UndeclaredThrowableException;
 import java.net.ConnectException;
+import java.sql.Connection;
+import java.time.Duration;
+import java.time.Instant;
+import java.time.temporal.ChronoUnit;
 import java.util.List;
 import java.util.UUID;
 import java.util.concurrent.FutureTask;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.junit.jupiter.api.Test;
+import rdq.NewTask;
 import rdq.Rdq;
+import rdq.RdqException;
 import rdq.TaskType;
+import rdq.TransientException;
 import rdq.spring.RdqRecoverer;
 import rdq.worker.Handler;
 
@@ -46,7 +55,8 @@ class GuardTest extends DatabaseTest {
   }
 
   @Test
-  void theSameDedupeKeyFailsItToo() throws Exception {
+  void theSameDedupeKeyFailsItTooWhereARunningTaskIsJoined() throws Exception {
+    configure("{\"dedupe_while\": \"live\"}");
     assertEquals(List.of("DEAD"), statusesAfter((task, context) -> rdq.guard(charge.with(new Charge(2)).dedupeKey("k"), FAIL)));
   }
 
@@ -63,6 +73,48 @@ class GuardTest extends DatabaseTest {
     rdq.guard(charge.with(new Charge(1)).id(id), FAIL);
     db.queryForList("select rdq.set_endpoint(?, ?, 'https://shop.example')", queue, charge.handler());
     assertThrows(UndeclaredThrowableException.class, () -> rdq.guard(charge.with(new Charge(1)).id(id), FAIL));
+  }
+
+  @Test
+  void aGuardRefusesBeforeItsCallWhatTheDatabaseWouldRefuseAfterIt() throws Exception {
+    NewTask task = raw.with(new byte[0]);
+    Instant soon = Instant.now().plus(Duration.ofHours(1));
+    Rdq.Work never = () -> fail("the call was made");
+    try (Connection connection = pool.getConnection()) {
+      for (NewTask wrong : List.of(task.maxAttempts(0), task.maxAttempts(10_001), task.dedupeKey(""), task.lane(""),
+          task.dedupeKey("ü".repeat(32_769)), task.lane("x".repeat(65_537)), task.handlerVersion("v".repeat(241)),
+          task.contentType(""), task.contentType("tëxt"), task.runAt(Instant.MAX), task.runAt(Instant.MIN),
+          task.giveUpAt(Instant.MAX), task.runAt(soon.plusSeconds(1)).giveUpAt(soon),
+          task.delay(ChronoUnit.FOREVER.getDuration()), task.delay(Duration.ofDays(1)).giveUpAt(soon),
+          task.header("rdq.own", ""), task.header("a", "x".repeat(16_376)))) {
+        assertThrows(RdqException.class, () -> rdq.submit(wrong));
+        assertThrows(IllegalArgumentException.class, () -> rdq.guard(wrong, never));
+        assertThrows(IllegalArgumentException.class, () -> rdq.guard(connection, wrong, never));
+      }
+    }
+    assertThrows(IllegalArgumentException.class, () -> rdq.withTracing(headers -> headers.put("a", null)).guard(task, never));
+    rdq.guard(task.maxAttempts(10_000).dedupeKey("ü".repeat(32_768)).lane("x".repeat(65_536)).handlerVersion("💳".repeat(240))
+        .runAt(soon).giveUpAt(soon).delay(Duration.ZERO).header("a", "x".repeat(16_375)), FAIL);
+    assertEquals(1, tasks().size());
+  }
+
+  @Test
+  void aCallThatMustRunOnceIsRetriedAfterAFailedConnectOnlyIfItsOwnCodeSaysSo() throws Exception {
+    configure("{\"ambiguous_attempts\": 1}");
+    var refused = new ConnectException("down");
+    for (Exception error : List.of(refused, new TransientException("nothing was sent", refused))) {
+      Rdq.Work work = () -> {
+        throw error;
+      };
+      UUID guarded = rdq.guard(raw.with(new byte[0]), work).orElseThrow().id();
+      new RdqRecoverer(rdq, raw).accept(new ConsumerRecord<>("orders", 0, 0, "key", error.getMessage()), error);
+      UUID recovered = tasks().getLast();
+      UUID handled = submit(1);
+      worker().handle(charge, (task, context) -> work.run()).build().runUntilIdle();
+      for (UUID id : List.of(guarded, recovered, handled)) {
+        assertEquals(error == refused, rdq.envelope(id).dead().isPresent(), error.toString());
+      }
+    }
   }
 
   @Test

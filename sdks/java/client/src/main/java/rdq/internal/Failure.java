@@ -1,6 +1,5 @@
 package rdq.internal;
 
-import java.io.IOException;
 import java.io.PrintWriter;
 import java.io.StringWriter;
 import java.net.ConnectException;
@@ -69,9 +68,6 @@ public final class Failure {
 
   /** Returns what is known of each link, from which the database decides. A mark stands for all, and adds to the failure. */
   private static List<Map<String, ?>> facts(List<Throwable> chain, Map<String, Object> failure) {
-    // A client that has tried again keeps its earlier failures, after which a request may have arrived.
-    boolean triedBefore = suppressed(chain)
-        .anyMatch(other -> other.get(0) instanceof IOException && other.stream().noneMatch(Failure::isUnsent));
     var links = new ArrayList<Map<String, ?>>();
     for (Throwable link : chain) {
       if (link instanceof TaskException own) {
@@ -83,7 +79,7 @@ public final class Failure {
         http.retryAfter().ifPresent(wait -> putWait(failure, wait, http.status() == 429 || http.status() == 503));
         return List.of(answer(http));
       }
-      links.add(Map.of("type", typeOf(link), "unsent", !triedBefore && isUnsent(link)));
+      links.add(Map.of("type", typeOf(link), "unsent", isUnsent(link)));
     }
     return links;
   }
