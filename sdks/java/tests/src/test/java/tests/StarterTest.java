@@ -14,9 +14,11 @@ import java.util.Optional;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.CountDownLatch;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.beans.factory.BeanCreationException;
 import org.springframework.beans.factory.annotation.Autowired;
@@ -31,6 +33,7 @@ import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Lazy;
 import org.springframework.context.annotation.Scope;
+import org.springframework.core.NestedExceptionUtils;
 import org.springframework.dao.DuplicateKeyException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.support.JdbcTransactionManager;
@@ -98,6 +101,28 @@ class StarterTest extends DatabaseTest {
           ids.stream().map(id -> rdq.envelope(id).status()).toList());
       assertEquals(Optional.of("java.io.IOException"), firstAttempt(ids.get(1)).errorType());
     }
+  }
+
+  @Test
+  void aTransactionalHandlerThatReturnsAtAShutdownIsRolledBackAndReleased() throws Exception {
+    UUID id = submit(1);
+    try (var context = start(Careful.class, "rdq.worker.grace=90s", "delay=0")) {
+      await(context.getBean(Careful.class).written);
+    }
+    assertEquals(List.of("RELEASED"), outcomes(id));
+    assertEquals(List.of(), booked());
+  }
+
+  @ParameterizedTest
+  @CsvSource({
+      "rdq.worker.timeot=30s, rdq.worker.timeot", "rdq.auto-startup=false, rdq.auto-startup",
+      "rdq.create-queue.mail=, rdq.create-queue.mail", "rdq.worker.timeout=30, write 30s or 30ms",
+      "rdq.worker.grace=20, rdq.worker.grace is 20", "rdq.worker.pollInterval=5, rdq.worker.poll-interval is 5",
+      "delay=1000, backoffBase of the @RdqHandler charge is 1000"})
+  void anUnknownPropertyOrATimeWithoutAUnitStopsTheStart(String property, String complaint) {
+    var error = assertThrows(RuntimeException.class, () -> start(Careful.class, "logging.level.root=off", property).close());
+    String message = NestedExceptionUtils.getMostSpecificCause(error).getMessage();
+    assertTrue(message.contains(complaint), message);
   }
 
   @Test
@@ -286,6 +311,22 @@ class StarterTest extends DatabaseTest {
   static class Plain {
     @RdqHandler(queue = "${queue}.new", name = "take")
     void take(byte[] payload) {}
+  }
+
+  static class Careful {
+    final CountDownLatch written = new CountDownLatch(1);
+
+    @Autowired
+    private JdbcTemplate db;
+    @Value("insert into ${ledger} values (1)")
+    private String book;
+
+    @RdqHandler(queue = "${queue}", name = "charge", transactional = true, backoffBase = "${delay}")
+    void charge(Charge charge, TaskContext context) throws Exception {
+      db.update(book);
+      written.countDown();
+      waitUntil(context::isCancelled);
+    }
   }
 
   static class Hidden {

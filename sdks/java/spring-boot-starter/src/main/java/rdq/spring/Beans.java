@@ -40,6 +40,12 @@ final class Beans {
     return schema;
   }
 
+  /** It runs before any bean is made, also with lazy initialization. */
+  @Bean
+  static BeanFactoryPostProcessor rdqSpelling(Environment environment) {
+    return beans -> Spelling.check(environment);
+  }
+
   /** Lets a bean {@link Rdq} of the application wait too. Only if there is something to wait for, since Flyway may use it. */
   @Bean
   static BeanFactoryPostProcessor rdqAfterSchema(Environment environment) {

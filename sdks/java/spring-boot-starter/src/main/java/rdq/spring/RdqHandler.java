@@ -12,9 +12,8 @@ import java.lang.annotation.Target;
  * <p>One parameter is the payload, or a {@link rdq.worker.Task} of it: {@code byte[]} for raw bytes, and any other class
  * for JSON. Another may be the {@link rdq.worker.TaskContext}.
  *
- * <p>The attributes from {@link #maxAttempts} on are the handler's {@link rdq.worker.Policy}. A delay is written as in the
- * settings of a queue, such as {@code "10s"} or {@code "5 minutes"}, and may have placeholders. With a wrong value, the
- * worker does not start.
+ * <p>The attributes from {@link #maxAttempts} on are the handler's {@link rdq.worker.Policy}. A delay needs its unit, as in
+ * {@code "10s"} or {@code "5 minutes"}, and may have placeholders. With a wrong value, the worker does not start.
  */
 @Documented
 @Retention(RetentionPolicy.RUNTIME)

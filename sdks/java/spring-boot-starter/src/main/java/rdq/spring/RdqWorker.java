@@ -20,7 +20,6 @@ import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.context.SmartLifecycle;
 import org.springframework.core.ResolvableType;
 import org.springframework.core.annotation.AnnotatedElementUtils;
-import org.springframework.core.env.Environment;
 import org.springframework.scheduling.annotation.Async;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.util.ClassUtils;
@@ -52,7 +51,7 @@ public final class RdqWorker implements SmartLifecycle, SmartInitializingSinglet
     this.dataSource = dataSource;
     this.beans = beans;
     autoStartup = properties.autoStartup();
-    builder = Worker.builder(dataSource, codec);
+    builder = Worker.builder(dataSource, codec).logErrors(properties.logErrors());
     Optional.ofNullable(properties.concurrency()).ifPresent(builder::concurrency);
     Optional.ofNullable(properties.timeout()).ifPresent(builder::timeout);
     Optional.ofNullable(properties.pollInterval()).ifPresent(builder::pollInterval);
@@ -76,7 +75,6 @@ public final class RdqWorker implements SmartLifecycle, SmartInitializingSinglet
     if (!handlers.isEmpty()) {
       beans.getBeanProvider(Middleware.class).orderedStream().forEach(builder::use);
       beans.getBeanProvider(Metrics.class).ifAvailable(builder::metrics);
-      builder.logErrors(beans.getBean(Environment.class).getProperty("rdq.worker.log-errors", Boolean.class, false));
       if (beans.containsBean("rdqConnections")) {
         builder.connections(beans.getBean("rdqConnections", DataSource.class));
       }
@@ -173,12 +171,16 @@ public final class RdqWorker implements SmartLifecycle, SmartInitializingSinglet
         "max_attempts", given.maxAttempts(),
         "ambiguous_attempts", given.ambiguousAttempts(),
         "vanish_limit", given.vanishLimit(),
-        "backoff_base", beans.resolveEmbeddedValue(given.backoffBase()),
+        "backoff_base", delay(given, "backoffBase", given.backoffBase()),
         "backoff_factor", given.backoffFactor(),
-        "backoff_cap", beans.resolveEmbeddedValue(given.backoffCap()),
-        "ladder", Arrays.stream(given.ladder()).map(beans::resolveEmbeddedValue).toList(),
+        "backoff_cap", delay(given, "backoffCap", given.backoffCap()),
+        "ladder", Arrays.stream(given.ladder()).map(step -> delay(given, "a step of the ladder", step)).toList(),
         "jitter", given.jitter()));
     settings.values().removeAll(List.of(RdqHandler.UNSET, (double) RdqHandler.UNSET, "", List.of()));
     return Policy.of(settings);
+  }
+
+  private String delay(RdqHandler handler, String attribute, String text) {
+    return Spelling.withUnit(attribute + " of the @RdqHandler " + handler.name(), beans.resolveEmbeddedValue(text));
   }
 }
