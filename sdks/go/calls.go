@@ -99,7 +99,7 @@ func (c *calls) exchange(ctx context.Context, reports []*claim, room int, spare 
 
 var beyondASCII = regexp.MustCompile(`[^[:ascii:]]|\\u202[89]`)
 
-// report sends the first report of one claim, or of several that snooze or are released for one reason.
+// report sends the first report of one claim, or of several that snooze or are released alike.
 func (c *calls) report(ctx context.Context, claims []*claim) error {
 	r := claims[0].reports[0]
 	if r.snooze != nil {
@@ -115,8 +115,11 @@ func (c *calls) report(ctx context.Context, claims []*claim) error {
 			deadReasons[id] = reason.String
 			return err
 		}, `select task_id, dead_reason
-			from rdq.hand_back(rdq.unless_locked($1::uuid[], $2::uuid[]), $2::uuid[], $3::text, make_interval(secs => $4::float8))`,
-			ids, tokens, r.release, r.delay.Seconds())
+			from rdq.hand_back(
+			  rdq.unless_locked($1::uuid[], $2::uuid[]), $2::uuid[], $3::text, make_interval(secs => $4::float8),
+			  has_begun => $5::boolean
+			)`,
+			ids, tokens, r.release, r.delay.Seconds(), r.hasBegun)
 		for _, released := range claims {
 			reason, held := deadReasons[released.id]
 			released.reports[0].verdict = verdict{stale: !held, deadReason: reason}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -28,9 +29,12 @@ type claim struct {
 	ctx       context.Context
 	cancel    context.CancelCauseFunc
 
-	timeout   time.Duration                   // zero if there is none
-	alarm     *time.Timer                     // reports the timeout of a handler that does not return
-	restarted atomic.Pointer[context.Context] // see restartClock
+	timeout time.Duration                   // zero if there is none
+	alarm   *time.Timer                     // reports the timeout of a handler that does not return
+	timed   atomic.Pointer[context.Context] // ctx with that timeout
+
+	admission sync.Once // see admit
+	admitted  bool
 
 	transactional atomic.Bool           // the handler is one of HandleTx
 	completed     atomic.Bool           // the handler's transaction completes the task
@@ -50,13 +54,14 @@ type claim struct {
 
 // A report says how an attempt has ended. The zero value is a success.
 type report struct {
-	failure *string // as JSON
-	logged  *Failure
-	snooze  *snooze
-	release string        // why the task is handed back, which costs no attempt
-	delay   time.Duration // of a release
-	refusal error         // what has led to a release
-	verdict               // once it is answered
+	failure  *string // as JSON
+	logged   *Failure
+	snooze   *snooze
+	release  string        // why the task is handed back
+	hasBegun bool          // the handler's own code had started before the release
+	delay    time.Duration // of a release
+	refusal  error         // what has led to a release
+	verdict                // once it is answered
 }
 
 // shortageDelay is the wait of a task for which the worker had no connection.
@@ -94,6 +99,7 @@ func (c *claim) run(handle handler, timeout time.Duration, tell func(event)) {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, timeout, ErrTimedOut)
 		defer cancel()
+		c.timed.Store(new(ctx))
 		// A handler that heeds its context gets to say where it was.
 		c.timeout = timeout
 		c.alarm = time.AfterFunc(timeout+cancelGrace, func() {
@@ -105,7 +111,7 @@ func (c *claim) run(handle handler, timeout time.Duration, tell func(event)) {
 	}
 	err := errGoexit
 	defer func() {
-		e := c.judge(ctx, err, timeout)
+		e := c.judge(err)
 		c.cancel(nil)
 		tell(e)
 	}()
@@ -115,6 +121,29 @@ func (c *claim) run(handle handler, timeout time.Duration, tell func(event)) {
 		defer end()
 		return handle(ctx, &task)
 	})
+}
+
+// ownCode calls the application's handler, after middleware, decoding and the wait for a transaction.
+func (c *claim) ownCode(handle func() error) error {
+	if !c.admit() {
+		return context.Cause(c.ctx)
+	}
+	return handle()
+}
+
+// admit tells whether the handler's own code begins. Its first call decides, and says no once ctx
+// has ended. So no handler starts after a release has said that it had not begun.
+func (c *claim) admit() bool {
+	c.admission.Do(func() { c.admitted = c.ctx.Err() == nil })
+	return c.admitted
+}
+
+// current returns the context whose end decides the outcome, whichever one middleware has passed on.
+func (c *claim) current() context.Context {
+	if timed := c.timed.Load(); timed != nil {
+		return *timed
+	}
+	return c.ctx
 }
 
 // untimed returns a context that has the values of ctx, and ends with it, unless for the timeout.
@@ -135,7 +164,7 @@ func (c *claim) untimed(ctx context.Context) context.Context {
 // restartClock gives a handler its whole timeout from now on.
 func (c *claim) restartClock(untimed context.Context) context.Context {
 	own, stop := context.WithTimeoutCause(c.ctx, c.timeout, ErrTimedOut)
-	c.restarted.Store(&own)
+	c.timed.Store(&own)
 	c.alarm.Reset(c.timeout + cancelGrace)
 	next, stopNext := context.WithTimeoutCause(untimed, c.timeout, ErrTimedOut)
 	context.AfterFunc(own, stop)
@@ -145,11 +174,8 @@ func (c *claim) restartClock(untimed context.Context) context.Context {
 
 var errGoexit = errors.New("the handler has called runtime.Goexit")
 
-func (c *claim) judge(ctx context.Context, err error, timeout time.Duration) event {
-	e := event{claim: c, ended: true}
-	if later := c.restarted.Load(); later != nil {
-		ctx = *later
-	}
+func (c *claim) judge(err error) event {
+	e, ctx := event{claim: c, ended: true}, c.current()
 	if err == nil && !c.completed.Load() {
 		// Many handlers answer the end of their context by returning nil, with their work half done.
 		err = context.Cause(ctx)
@@ -167,7 +193,7 @@ func (c *claim) judge(ctx context.Context, err error, timeout time.Duration) eve
 		e.end = &report{release: "the worker had no connection for the handler", refusal: *unstarted, delay: shortageDelay}
 	case context.Cause(ctx) == ErrTimedOut, ctx.Err() == nil && limited && !time.Now().Before(deadline):
 		// A socket that has the context's deadline may notice it first.
-		e.timeout, e.end = timedOut(timeout, Describe(err).Stack), &stopped
+		e.timeout, e.end = timedOut(c.timeout, Describe(err).Stack), &stopped
 	case snoozed != nil:
 		e.end = &report{snooze: snoozed}
 	case ctx.Err() != nil:
@@ -193,6 +219,10 @@ func (c *claim) lose() {
 func (c *claim) complete(ctx context.Context, db query) error {
 	if c == nil {
 		return nil
+	}
+	// The handler may have cut its work short, and come here with another context.
+	if cause := context.Cause(c.current()); cause != nil {
+		return cause
 	}
 	var held bool
 	err := db(ctx, into(&held), "select rdq.complete($1::text::uuid, $2::text::uuid)", c.id.String(), c.token.String())

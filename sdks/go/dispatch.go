@@ -77,7 +77,9 @@ func (x *exchanger) end(c *claim, r *report) {
 		}
 		x.settle(c)
 	} else {
-		x.enqueue(c, r)
+		last := *r
+		last.hasBegun = c.admit()
+		x.enqueue(c, &last)
 	}
 }
 

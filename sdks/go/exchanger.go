@@ -272,8 +272,9 @@ func (x *exchanger) reportApart(ctx context.Context) error {
 	groups := map[any][]*claim{}
 	for _, c := range x.unreported {
 		if !c.refused && c.goesApart() {
-			reason := c.reports[0].release // empty for a snooze
-			groups[reason] = append(groups[reason], c)
+			// The reason is empty for a snooze.
+			alike := [2]any{c.reports[0].release, c.reports[0].hasBegun}
+			groups[alike] = append(groups[alike], c)
 		} else if c.refused && !time.Now().Before(c.retryAt) {
 			groups[c] = []*claim{c}
 		}

@@ -13,7 +13,8 @@ import (
 // [Snooze], the task has that delay and no failure.
 //
 // Without an error, the work is done or stored, and a consumer may acknowledge its message. Derive
-// [SubmitOpts.ID] from the message, so that a redelivery makes no second task.
+// [SubmitOpts.ID] from the message, so that a redelivery makes no second task. An option that cannot
+// be stored, such as an ID that is no UUID, gives [ErrInvalidArgument] before the work.
 //
 // The submit has ten seconds of its own, so work that runs into the deadline of ctx is stored. If
 // ctx was cancelled, nothing is submitted. The error of a submit wraps that of the work too.

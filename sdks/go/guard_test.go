@@ -3,6 +3,7 @@ package rdq_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"rdq"
+	"rdq/rdqtest"
 )
 
 func outlast(ctx context.Context) error {
@@ -76,4 +78,36 @@ func TestAGuardThatGivesUpOnALockStoresNothingLater(t *testing.T) {
 	})
 	b.ok(tx.Rollback(b.ctx))
 	equal(t, b.tasks(), 0)
+}
+
+// headersOf returns two headers that have so many bytes as the text of a jsonb.
+func headersOf(size int) map[string]string {
+	return map[string]string{"a": "<", "b": strings.Repeat("x", size-len(`{"a": "<", "b": ""}`))}
+}
+
+func TestAGuardRefusesBeforeTheCallWhatTheDatabaseWouldRefuseAfterIt(t *testing.T) {
+	b := newBed(t)
+	soon, long := time.Now().Add(time.Hour), strings.Repeat("x", 65_537)
+	all := []rdq.Submission{{Payload: rdq.Raw{Handler: "charge", ContentType: "text/ü"}}}
+	for _, opts := range []rdq.SubmitOpts{
+		{ID: "order-42"}, {MaxAttempts: -1}, {MaxAttempts: 10_001}, {DedupeKey: long}, {Lane: long},
+		{HandlerVersion: long[:241]}, {RunAt: soon.Add(time.Hour), GiveUpAt: soon}, {Delay: 2 * time.Hour, GiveUpAt: soon},
+		{Headers: map[string]string{"rdq.own": ""}}, {Headers: headersOf(16_385)},
+	} {
+		all = append(all, rdq.Submission{Payload: Charge{}, Opts: &opts})
+	}
+	for i, task := range all {
+		_, err := b.setupClient.Guard(b.ctx, task.Payload, task.Opts, func(context.Context) error {
+			t.Errorf("call %d was made", i)
+			return nil
+		})
+		equal(t, errors.Is(err, rdq.ErrInvalidArgument), true)
+		_, err = b.setupClient.Submit(b.ctx, task.Payload, task.Opts)
+		equal(t, err != nil, true)
+	}
+	b.ok(b.guardFailure(b.ctx, Charge{}, &rdq.SubmitOpts{
+		ID: "{" + strings.ReplaceAll(rdqtest.NewTask(0).ID, "-", "") + "}", MaxAttempts: 10_000, DedupeKey: long[1:], Lane: long[1:],
+		HandlerVersion: strings.Repeat("ü", 240), RunAt: soon, GiveUpAt: soon, Headers: headersOf(16_384),
+	}))
+	equal(t, b.tasks(), 1)
 }

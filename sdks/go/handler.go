@@ -44,7 +44,8 @@ func (t TaskInfo) LogValue() slog.Value {
 
 // CompleteTx completes the task in a transaction of the handler, so that its writes happen exactly
 // once. Call it last, commit, and return the commit's error. If it fails, roll back: [ErrClaimLost]
-// means that another attempt may be doing the work. [HandleTx] does all this.
+// means that another attempt may be doing the work. Once the handler's context has ended, it fails
+// with the cause of that. [HandleTx] does all this.
 func (t TaskInfo) CompleteTx(ctx context.Context, tx pgx.Tx) error {
 	return t.claim.complete(ctx, viaPgx(tx))
 }
@@ -77,6 +78,12 @@ type handler func(context.Context, *Task[[]byte]) error
 // A handler should return soon after its context has ended. [context.Cause] then is [ErrTimedOut],
 // [ErrClaimLost] or [ErrShutdown], and decides the outcome: even nil is no success any more.
 func HandleRaw(handlers *Handlers, kind string, handle func(context.Context, *Task[[]byte]) error) {
+	register(handlers, kind, func(ctx context.Context, task *Task[[]byte]) error {
+		return task.claim.ownCode(func() error { return handle(ctx, task) })
+	})
+}
+
+func register(handlers *Handlers, kind string, handle handler) {
 	if kind == "" || handlers.byKind[kind].handle != nil {
 		panic(fmt.Sprintf("rdq: the kind %q is empty, or has a handler already", kind))
 	}
@@ -89,11 +96,17 @@ func HandleRaw(handlers *Handlers, kind string, handle func(context.Context, *Ta
 // Handle registers the handler of T's kind, as [HandleRaw] does. A payload that cannot be decoded
 // from JSON is a dead letter at once.
 func Handle[T Payload](handlers *Handlers, handle func(context.Context, *Task[T]) error) {
+	registerDecoding(handlers, func(ctx context.Context, task *Task[T]) error {
+		return task.claim.ownCode(func() error { return handle(ctx, task) })
+	})
+}
+
+func registerDecoding[T Payload](handlers *Handlers, handle func(context.Context, *Task[T]) error) {
 	var sample T
 	if t := reflect.TypeFor[T](); t.Kind() == reflect.Pointer {
 		sample = reflect.New(t.Elem()).Interface().(T)
 	}
-	HandleRaw(handlers, sample.Kind(), func(ctx context.Context, raw *Task[[]byte]) error {
+	register(handlers, sample.Kind(), func(ctx context.Context, raw *Task[[]byte]) error {
 		task := &Task[T]{TaskInfo: raw.TaskInfo}
 		if err := decode(raw.Payload, &task.Payload); err != nil {
 			return Permanent(fmt.Errorf("decode the payload: %w", err))
@@ -106,7 +119,9 @@ func Handle[T Payload](handlers *Handlers, handle func(context.Context, *Task[T]
 // returns nil, its writes commit together with the task's success. It must not end the transaction,
 // or the task is a dead letter; tx.Begin makes a savepoint. Its timeout counts from its start.
 func HandleTx[T Payload](handlers *Handlers, handle func(context.Context, pgx.Tx, *Task[T]) error) {
-	Handle(handlers, func(ctx context.Context, task *Task[T]) error {
-		return task.claim.inTransaction(ctx, func(ctx context.Context, tx pgx.Tx) error { return handle(ctx, tx, task) })
+	registerDecoding(handlers, func(ctx context.Context, task *Task[T]) error {
+		return task.claim.inTransaction(ctx, func(ctx context.Context, tx pgx.Tx) error {
+			return task.claim.ownCode(func() error { return handle(ctx, tx, task) })
+		})
 	})
 }

@@ -1,21 +1,14 @@
 package rdq
 
 import (
-	"cmp"
-	"context"
 	"crypto/rand"
 	"fmt"
-	"log/slog"
 	"regexp"
-	"sync"
 	"time"
 )
 
 // validID matches the spellings of a UUID that PostgreSQL takes.
 var validID = regexp.MustCompile(`^(?i:([0-9a-f]{4}-?){7}[0-9a-f]{4}|\{([0-9a-f]{4}-?){7}[0-9a-f]{4}\})$`)
-
-// warnedOfID is the set of each queue/handler whose id was no UUID.
-var warnedOfID sync.Map
 
 // newID returns a UUID of version 7, as the database makes them (RFC 9562, section 5.7).
 func newID() string {
@@ -25,16 +18,4 @@ func newID() string {
 	random[2] = 0x80 | random[2]&0x3f // the variant
 	now := time.Now().UnixMilli()
 	return fmt.Sprintf("%08x-%04x-%x-%x-%x", now>>16, now&0xffff, random[:2], random[2:4], random[4:])
-}
-
-// warnOfWrongID returns no error, because the application works for as long as its calls succeed.
-func (c *Config) warnOfWrongID(ctx context.Context, task encoded) {
-	if task.id == "" || validID.MatchString(task.id) {
-		return
-	}
-	if _, hasWarned := warnedOfID.LoadOrStore(task.queue+"/"+task.handler, nil); !hasWarned {
-		cmp.Or(c.Logger, slog.Default()).WarnContext(ctx,
-			"rdq: the id of a guard is not a UUID, so a failed call cannot be stored; derive a UUID from your id",
-			"queue", task.queue, "handler", task.handler)
-	}
 }

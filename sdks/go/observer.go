@@ -78,7 +78,7 @@ func (o *observer) measure(c *claim, outcome string, r report) {
 		o.config.Metrics(name, all, value)
 	}
 	sample("rdq_attempts_total", labels{"outcome": outcome, "error_class": r.class}, 1)
-	if r.snooze != nil && r.deadReason != "" {
+	if r.deadReason != "" {
 		sample("rdq_dead_letters_total", labels{"reason": r.deadReason}, 1)
 	}
 	if outcome == "STALE" || outcome == "RELEASED" {
@@ -87,7 +87,7 @@ func (o *observer) measure(c *claim, outcome string, r report) {
 	sample("rdq_attempt_duration_seconds", labels{}, cmp.Or(c.endedAt, time.Now()).Sub(c.claimedAt).Seconds())
 	switch {
 	case r.deadReason != "":
-		sample("rdq_dead_letters_total", labels{"reason": r.deadReason}, 1)
+		// It is neither retried nor a success.
 	case outcome == "FAILED":
 		sample("rdq_retries_total", labels{}, 1)
 	case c.task.AttemptNo > 1:

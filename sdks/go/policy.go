@@ -1,6 +1,7 @@
 package rdq
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -29,9 +30,7 @@ func AmbiguousAttempts(n int) HandlerOption { return HandlerOption{"ambiguous_at
 func VanishLimit(n int) HandlerOption { return HandlerOption{"vanish_limit", n} }
 
 // BackoffBase is the wait after the first failure.
-func BackoffBase(wait time.Duration) HandlerOption {
-	return HandlerOption{"backoff_base", wait.Seconds()}
-}
+func BackoffBase(wait time.Duration) HandlerOption { return HandlerOption{"backoff_base", wait} }
 
 // BackoffFactor is how many times as long as the last one each further wait is.
 func BackoffFactor(factor float64) HandlerOption {
@@ -39,17 +38,11 @@ func BackoffFactor(factor float64) HandlerOption {
 }
 
 // BackoffCap is the longest wait.
-func BackoffCap(wait time.Duration) HandlerOption {
-	return HandlerOption{"backoff_cap", wait.Seconds()}
-}
+func BackoffCap(wait time.Duration) HandlerOption { return HandlerOption{"backoff_cap", wait} }
 
 // Ladder lists the waits, in place of the backoff. The last one repeats.
 func Ladder(waits ...time.Duration) HandlerOption {
-	seconds := make([]float64, len(waits))
-	for i, wait := range waits {
-		seconds[i] = wait.Seconds()
-	}
-	return HandlerOption{"ladder", seconds}
+	return HandlerOption{"ladder", slices.Clone(waits)}
 }
 
 // Jitter is the share, from 0 to 1, by which a wait varies.
@@ -66,12 +59,35 @@ func sendable(number float64) any {
 // A policy has the values of a handler's options, by setting.
 type policy map[string]any
 
+// inSeconds returns the policy of a handler as the database takes it.
+func (p policy) inSeconds(kind string) (_ policy, err error) {
+	sent := policy{}
+	for setting, value := range p {
+		seconds := func(wait time.Duration) float64 {
+			err = cmp.Or(err, checkUnit(fmt.Sprintf("%s of the handler %q", setting, kind), wait))
+			return wait.Seconds()
+		}
+		switch given := value.(type) {
+		case time.Duration:
+			value = seconds(given)
+		case []time.Duration:
+			all := make([]float64, len(given))
+			for i, wait := range given {
+				all[i] = seconds(wait)
+			}
+			value = all
+		}
+		sent[setting] = value
+	}
+	return sent, err
+}
+
 // With returns the same handlers, and gives a retry policy to each that is registered through the result:
 //
 //	rdq.Handle(handlers.With(rdq.MaxAttempts(20), rdq.Ladder(10*time.Second, time.Hour)), refund)
 //
 // A worker stores the policy in each of its queues before it claims, and does not start if a value is
-// wrong. A task's own MaxAttempts, and the queue's setting "handlers", overrule it.
+// wrong, as a wait between 0 and 1 ms is. A task's own MaxAttempts, and the queue's setting "handlers", overrule it.
 func (h *Handlers) With(options ...HandlerOption) *Handlers {
 	if h.byKind == nil {
 		h.byKind = map[string]registered{}

@@ -83,3 +83,24 @@ func TestAQueueThatIsCreatedAgainGetsThePolicies(t *testing.T) {
 	b.await(b.submit(Charge{}, &rdq.SubmitOpts{Queue: old}), rdq.StatusSucceeded)
 	equal(t, b.declared(old), 2)
 }
+
+func TestAWaitWithoutItsUnitIsRefusedByName(t *testing.T) {
+	for name, option := range map[string]rdq.HandlerOption{
+		"backoff_base": rdq.BackoffBase(30), "backoff_cap": rdq.BackoffCap(3600), "ladder": rdq.Ladder(0, 30, time.Hour),
+	} {
+		handlers := &rdq.Handlers{}
+		rdq.Handle(handlers.With(option), succeed)
+		_, err := rdq.NewWorker(sharedPool, &rdq.WorkerConfig{Queues: []string{"q"}, Handlers: handlers})
+		equal(t, errors.Is(err, rdq.ErrInvalidArgument), true)
+		contains(t, err.Error(), name+` of the handler "charge"`)
+	}
+}
+
+func TestAComputedDelayOfNanosecondsLosesNothing(t *testing.T) {
+	b := newBed(t)
+	equal(t, b.history(b.submit(Charge{}, &rdq.SubmitOpts{Delay: 30, Err: rdq.Transient(errDeclined, rdq.RetryAfter(30))})), "error")
+	for given, want := range map[time.Duration]time.Duration{0: 0, 30: time.Second, time.Millisecond: time.Millisecond} {
+		delay, _ := rdq.Snoozed(rdq.Snooze(given, ""))
+		equal(t, delay, want)
+	}
+}

@@ -9,6 +9,8 @@ import (
 
 const (
 	longestSnooze = 365 * 24 * time.Hour
+	// The snooze in place of one that lacks its unit, which would spend all of a task's in seconds.
+	unitlessSnooze = time.Second
 	// An error of this class tells rdq.hand_over to store no failure.
 	classSnoozed Class = "SNOOZED"
 )
@@ -17,10 +19,14 @@ const (
 // the delay. The history shows the reason, which may be empty, to every viewer of the queue.
 //
 // It spends no attempt. But a task becomes a dead letter if it snoozes past its deadline, or more than
-// 1,000 times. A negative delay counts as zero, and one over 365 days gives [ErrInvalidArgument].
+// 1,000 times. A negative delay counts as zero, one between 0 and 1 ms as a second, and one over 365
+// days gives [ErrInvalidArgument].
 func Snooze(delay time.Duration, reason string) error {
 	if delay > longestSnooze {
 		return invalid("the delay of a snooze is %v, and the limit is 365 days", delay)
+	}
+	if lacksUnit(delay) {
+		delay = unitlessSnooze
 	}
 	return &snooze{max(delay, 0), storable(reason)}
 }

@@ -3,9 +3,7 @@ package rdq_test
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"net"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -180,21 +178,6 @@ func TestABurstThatTakesLongerThanTheLimitIsStored(t *testing.T) {
 	}
 	calls.Wait()
 	equal(t, b.tasks(), 23)
-}
-
-func TestAGuardWarnsOnceOfAnIDThatIsNoUUID(t *testing.T) {
-	b := newBed(t)
-	var log strings.Builder
-	client := rdq.NewClient(nil, &rdq.Config{Queue: b.queue, Logger: slog.New(slog.NewTextHandler(&log, nil))})
-	warnings := func(ids ...string) int {
-		for _, id := range ids {
-			must(client.Guard(b.ctx, Charge{1}, &rdq.SubmitOpts{ID: id}, func(context.Context) error { return nil }))
-		}
-		return strings.Count(log.String(), "is not a UUID")
-	}
-	equal(t, warnings("", b.submit(Charge{1}, nil), "{"+strings.Repeat("A0", 16)+"}"), 0)
-	equal(t, warnings("order-42", "order-43"), 1)
-	equal(t, strings.Contains(log.String(), "order-42"), false)
 }
 
 func TestAFailedCallNeedsNoRightToSetConfig(t *testing.T) {

@@ -137,7 +137,7 @@ func (c *Config) encodeAll(ctx context.Context, given []Submission) (_ batch, er
 	return tasks, nil
 }
 
-// encodeGuarded also refuses names that the database would refuse only at the first failure.
+// encodeGuarded also refuses what the database would refuse only after the call has failed.
 func (c *Config) encodeGuarded(ctx context.Context, payload Payload, given *SubmitOpts) (encoded, error) {
 	opts := *cmp.Or(given, &SubmitOpts{})
 	if r := currentTask(ctx); r != nil {
@@ -145,15 +145,10 @@ func (c *Config) encodeGuarded(ctx context.Context, payload Payload, given *Subm
 		opts.Headers[handedByHeader] = r.lineage()
 	}
 	task, err := c.encode(ctx, payload, &opts)
-	c.warnOfWrongID(ctx, task)
-	return task, cmp.Or(err, checkName("queue", task.queue), checkName("kind", task.handler))
-}
-
-func checkName(what, name string) error {
-	if !validName.MatchString(name) {
-		return invalid("no task can have the %s %q: use up to 240 of a-z 0-9 . _ -, first a letter or digit", what, name)
+	if err != nil {
+		return task, err
 	}
-	return nil
+	return task, task.checkStorable()
 }
 
 // encodeAt encodes the task at an index of a batch.

@@ -225,7 +225,7 @@ func TestEveryHandBackAndItsDeathAreLoggedWithTheirReasons(t *testing.T) {
 		b.submit(rdq.Raw{Handler: "slow"}, nil):  "has stopped the handler",
 	}
 	var log bytes.Buffer
-	stop := b.start(rdq.WorkerConfig{Grace: 1, Logger: slog.New(slog.NewTextHandler(&log, nil)), Middleware: []rdq.Middleware{
+	stop := b.start(rdq.WorkerConfig{Grace: time.Millisecond, Logger: slog.New(slog.NewTextHandler(&log, nil)), Middleware: []rdq.Middleware{
 		func(ctx context.Context, _ *rdq.Task[[]byte], next func(context.Context) error) error {
 			return next(context.WithValue(ctx, errDeclined, errors.New("too many clients")))
 		},

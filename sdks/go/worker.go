@@ -6,9 +6,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"log/slog"
-	"maps"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -27,9 +25,8 @@ const (
 // How long the last reports of a shutdown may take.
 var reportGrace = 5 * time.Second
 
-var validName = regexp.MustCompile(`^[a-z0-9][a-z0-9._-]{0,239}$`)
-
-// WorkerConfig is the configuration of a [Worker]. Queues and Handlers are required.
+// WorkerConfig is the configuration of a [Worker]. Queues and Handlers are required. A time is zero
+// for its default, or at least a millisecond.
 type WorkerConfig struct {
 	// Queues are those to claim from.
 	Queues []string
@@ -90,6 +87,9 @@ func NewWorker(pool *pgxpool.Pool, config *WorkerConfig) (*Worker, error) {
 	if min(c.Timeout, c.Grace, c.PollInterval) < 0 || max(c.Timeout, c.Grace, c.PollInterval) > longestDuration {
 		return nil, invalid("Timeout, Grace or PollInterval is negative, or longer than a year")
 	}
+	if err := cmp.Or(checkUnit("Timeout", c.Timeout), checkUnit("Grace", c.Grace), checkUnit("PollInterval", c.PollInterval)); err != nil {
+		return nil, err
+	}
 	c.Queues = slices.Compact(slices.Sorted(slices.Values(c.Queues)))
 	c.Concurrency = cmp.Or(c.Concurrency, 8)
 	c.Grace = cmp.Or(c.Grace, 20*time.Second)
@@ -109,15 +109,19 @@ func NewWorker(pool *pgxpool.Pool, config *WorkerConfig) (*Worker, error) {
 				return around(ctx, task, func(ctx context.Context) error { return inner(ctx, task) })
 			}
 		}
-		handlers[kind], policies[kind] = handle, policy{}
-		maps.Copy(policies[kind], given.policy)
+		sent, err := given.policy.inSeconds(kind)
+		if err != nil {
+			return nil, err
+		}
+		handlers[kind], policies[kind] = handle, sent
 	}
 	return &Worker{pool, c, handlers, policies}, nil
 }
 
 // Run works until ctx ends, and then drains: it claims no more, waits for the handlers during the
-// grace, cancels the rest, and hands their tasks back, which costs no attempt. It returns at most
-// six seconds after the grace. Handlers get the values of ctx, but not its end.
+// grace, cancels the rest, and hands their tasks back. That costs no attempt, but a task that must
+// not be repeated becomes a dead letter if its handler had begun. Run returns at most six seconds
+// after the grace. Handlers get the values of ctx, but not its end.
 //
 // It outlasts any outage of the database, and fails only at its start: for a wrong login or
 // policy, a schema that is too old, or a missing schema, queue or right. A queue that is dropped or

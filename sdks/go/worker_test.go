@@ -313,6 +313,8 @@ func TestAWrongConfigurationIsRefusedAtTheStart(t *testing.T) {
 	for _, config := range []*rdq.WorkerConfig{
 		nil, {Queues: queues}, {Handlers: b.handlers},
 		{Queues: queues, Handlers: b.handlers, Concurrency: 10_001}, {Queues: queues, Handlers: b.handlers, Grace: -1},
+		{Queues: queues, Handlers: b.handlers, Grace: 30}, {Queues: queues, Handlers: b.handlers, Timeout: 30},
+		{Queues: queues, Handlers: b.handlers, PollInterval: time.Millisecond - 1},
 	} {
 		_, err := rdq.NewWorker(b.pool, config)
 		equal(t, errors.Is(err, rdq.ErrInvalidArgument), true)
@@ -340,7 +342,7 @@ func TestAShutdownReleasesTasksTogether(t *testing.T) {
 	for range 5 {
 		b.submit(Charge{}, nil)
 	}
-	stop := b.start(rdq.WorkerConfig{Grace: 1})
+	stop := b.start(rdq.WorkerConfig{Grace: time.Millisecond})
 	b.until(func() bool { return b.number("select count(*) from rdq.lease where queue = $1", b.queue) == 5 })
 	stop()
 	equal(t, b.number("select count(distinct finished_at) from rdq.attempt where queue = $1", b.queue), 1)

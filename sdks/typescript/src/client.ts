@@ -1,14 +1,14 @@
 import { call, codeOf, hasOwnQuery, isClient, isPool, type Queryable, survivePoolErrors } from "./database.js";
 import { type Envelope, parseEnvelope } from "./envelope.js";
 import { describeFailure, once } from "./failure.js";
-import { newId, warnOfWrongId } from "./ids.js";
-import { checkName } from "./names.js";
+import { newId } from "./ids.js";
+import { checkOptions, type OptionNames } from "./options.js";
 import { StorePatience } from "./patience.js";
 import { belongsToAttempt, isRunning, lineage } from "./running.js";
 import { snoozeIn, unlessSnooze } from "./snooze.js";
+import { checkName, checkStorable } from "./storable.js";
 import { store } from "./store.js";
 import type { TaskType } from "./task.js";
-import { type OptionNames, warnOfUnknown } from "./warnings.js";
 
 /** The options of a client. */
 export interface RdqOptions {
@@ -112,7 +112,8 @@ const NO_TRANSACTION = "25P01";
 const SNOOZED = { class: "SNOOZED" };
 
 /**
- * Submits tasks. Every method rejects with an `RdqError` if rdq refuses the call.
+ * Submits tasks. Every method rejects with an `RdqError` if rdq refuses the call, and with a `TypeError` for an option
+ * that it does not have.
  *
  * @example
  * const rdq = new Rdq(pool);
@@ -125,7 +126,7 @@ export class Rdq {
 
   /** It neither connects nor closes `db`. A pool gets a listener, so that a lost connection cannot end the process. */
   constructor(db: Queryable, options: RdqOptions = {}) {
-    warnOfUnknown("Rdq", options, CLIENT_OPTIONS);
+    checkOptions("Rdq", options, CLIENT_OPTIONS);
     survivePoolErrors(db);
     this.#db = db;
     this.#options = options;
@@ -153,16 +154,17 @@ export class Rdq {
 
   /** Submits a task. In a transaction, it exists once that commits. */
   async submit<T>(type: TaskType<T>, payload: NoInfer<T>, options: SubmitOptions = {}): Promise<Submitted> {
-    warnOfUnknown("submit", options, SUBMIT_OPTIONS);
+    checkOptions("submit", options, SUBMIT_OPTIONS);
     const task = this.#encode(type, payload, options);
     const answers: unknown[] = await this.#storeAll([task], async (db) => [await this.#submit(db, type, task)]);
     return answers[0] as Submitted;
   }
 
   /** Submits tasks in one round trip, all or none, and answers in their order. */
-  async submitMany<T>(type: TaskType<T>, tasks: Iterable<NewTask<NoInfer<T>>>): Promise<Submitted[]> {
+  async submitMany<T>(type: TaskType<T>, tasks: Iterable<NewTask<NoInfer<T>>>, ...none: never[]): Promise<Submitted[]> {
+    if (none.some(Boolean)) throw new TypeError("submitMany takes options in each task, beside its payload");
     const all = Array.from(tasks, (task) => {
-      warnOfUnknown("submitMany", task, NEW_TASK_OPTIONS);
+      checkOptions("submitMany", task, NEW_TASK_OPTIONS);
       return this.#encode(type, task.payload, task);
     });
     const errors = once(all.map(({ options }) => options.error));
@@ -176,6 +178,8 @@ export class Rdq {
   /**
    * Does some work now, and submits it with its error only if it fails. If this resolves, the work is done or stored, and
    * a consumer may acknowledge its message. Derive the `id` from the message, so that a redelivery makes no second task.
+   *
+   * An option that cannot be stored, such as an `id` that is no UUID, is a `RangeError` before the work.
    *
    * If the work throws a `SnoozeError`, the task has that delay and no failure.
    *
@@ -202,11 +206,11 @@ export class Rdq {
   ): Promise<Submitted | undefined> {
     checkName("queue", type.queue);
     checkName("handler", type.handler);
-    warnOfUnknown("guard", options, GUARD_OPTIONS);
-    warnOfWrongId(type, options.id);
+    checkOptions("guard", options, GUARD_OPTIONS);
     // First, because the work may change the payload and the options.
     const { id, lane } = options;
     const task = this.#encode(type, payload, { ...options, headers: { ...options.headers, ...lineage() } });
+    checkStorable(task.options, task.contentType);
     const hasSavepoint = await this.#savepoint();
     let failure: { error: unknown } | undefined;
     try {

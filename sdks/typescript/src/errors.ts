@@ -1,4 +1,5 @@
-import { type OptionNames, warnOfUnknown, warnOnce } from "./warnings.js";
+import { mistakeIn, type OptionNames } from "./options.js";
+import { warnOnce } from "./warnings.js";
 
 /** Says whether another attempt may succeed. After an `AMBIGUOUS` failure, the work may have been done. */
 export type ErrorClass = "TRANSIENT" | "PERMANENT" | "AMBIGUOUS";
@@ -38,7 +39,8 @@ export abstract class TaskError extends Error {
     super(message, options);
     // A subclass of the application may have more options.
     const isOurs = [TransientError, PermanentError, AmbiguousError].some((kind) => kind === this.constructor);
-    if (isOurs) warnOfUnknown(this.name, options, ERROR_OPTIONS);
+    const mistake = isOurs && mistakeIn(options, ERROR_OPTIONS);
+    if (mistake) warnOnce(`${this.name} ${mistake}`);
     this.retryAfterMs = waitOf(options.retryAfterMs);
     this.holdLane = options.holdLane ?? false;
     this.groupAs = options.groupAs;

@@ -23,7 +23,13 @@ export interface TaskType<T> {
  * @example
  * const charge = defineTask<{ order: number }>("payments", "charge");
  */
-export function defineTask<T>(queue: string, handler: string, parse?: (json: unknown) => T): TaskType<T> {
+export function defineTask<T>(
+  queue: string,
+  handler: string,
+  parse?: (json: unknown) => T,
+  ...none: never[]
+): TaskType<T> {
+  refuseOptions("defineTask", typeof parse === "function" ? none : [parse, ...none]);
   return {
     queue,
     handler,
@@ -34,7 +40,8 @@ export function defineTask<T>(queue: string, handler: string, parse?: (json: unk
 }
 
 /** Defines tasks whose payloads are bytes, which rdq keeps exactly. */
-export function defineBytesTask(queue: string, handler: string): TaskType<Uint8Array> {
+export function defineBytesTask(queue: string, handler: string, ...none: never[]): TaskType<Uint8Array> {
+  refuseOptions("defineBytesTask", none);
   return {
     queue,
     handler,
@@ -45,6 +52,10 @@ export function defineBytesTask(queue: string, handler: string): TaskType<Uint8A
     },
     decode: (bytes) => bytes,
   };
+}
+
+function refuseOptions(where: string, given: unknown[]): void {
+  if (given.some(Boolean)) throw new TypeError(`${where} takes no options; give them to submit, guard or handle`);
 }
 
 /** A task, as one attempt sees it. */
@@ -82,8 +93,8 @@ export interface TaskContext {
    */
   readonly signal: AbortSignal;
   /**
-   * Aborts with `signal`, and earlier: when a shutdown begins, or the lease has run out in an outage. Returning is still
-   * a success then, so stop a long handler with `stopping.throwIfAborted()`, which costs the task no attempt.
+   * Aborts with `signal`, and earlier: when a shutdown begins, or the lease has run out in an outage. A handler that
+   * has taken it and returns after that is released, since its work may be half done. A transactional one is rolled back.
    */
   readonly stopping: AbortSignal;
   /**
@@ -91,7 +102,7 @@ export interface TaskContext {
    * and let an error roll back. If you roll back and return normally, the task waits for its lease to expire. Use read
    * committed, because renewals of the lease conflict with higher levels.
    *
-   * @throws CancelledError if this attempt no longer holds the task
+   * @throws CancelledError if `signal` has aborted, or the handler has taken `stopping` and that has
    */
   readonly complete: (transaction: Queryable) => Promise<void>;
 }

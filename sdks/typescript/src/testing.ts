@@ -2,6 +2,7 @@
 
 import { randomUUID } from "node:crypto";
 import { CHECKPOINT, type CheckpointStore } from "./checkpoint.js";
+import { checkOptions } from "./options.js";
 import type { Task, TaskContext, TaskType } from "./task.js";
 
 /** Makes a task in its first attempt. The payload is encoded and decoded, so that a `Date` in JSON becomes a string. */
@@ -10,7 +11,7 @@ export function testTask<T>(
   payload: NoInfer<T>,
   overrides: Partial<Omit<Task<T>, "payload">> = {},
 ): Task<T> {
-  return {
+  const task: Task<T> = {
     id: randomUUID(),
     queue: type.queue,
     handler: type.handler,
@@ -24,8 +25,9 @@ export function testTask<T>(
     redriveCount: 0,
     createdAt: new Date(),
     giveUpAt: null,
-    ...overrides,
   };
+  checkOptions("testTask", overrides, task);
+  return { ...task, ...overrides };
 }
 
 /**

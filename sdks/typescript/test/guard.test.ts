@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
 import { AsyncResource } from "node:async_hooks";
+import { randomUUID } from "node:crypto";
 import { test } from "node:test";
-import { defineTask, type Task, type TaskType } from "rdq";
-import { newType, newWorker, rdq, rows } from "./support.js";
+import { defineTask, type SubmitOptions, type Task, type TaskType } from "rdq";
+import { HOUR_MS, newType, newWorker, rdq, rows } from "./support.js";
 
 const fail = () => Promise.reject(new Error("down"));
 const outside = new AsyncResource("pool");
@@ -44,4 +45,36 @@ test("a guard refuses a wrong name before the work", async () => {
       RangeError,
     );
   }
+});
+
+test("a guard refuses before the call what the database would refuse after it", async () => {
+  const type = await newType();
+  const [soon, long] = [new Date(Date.now() + HOUR_MS), "x".repeat(65_537)];
+  const headersOf = (bytes: number) => ({ a: "<", b: "x".repeat(bytes - '{"a": "<", "b": ""}'.length) });
+  const wrong: SubmitOptions[] = [
+    ...["order-42", ""].map((id) => ({ id })),
+    ...[0, 2.5, 10_001].map((maxAttempts) => ({ maxAttempts })),
+    ...["", long, "\0", "\ud800"].flatMap((text) => [{ dedupeKey: text }, { lane: text }]),
+    ...[{ "rdq.own": "" }, { a: 1 as never }, { "\0": "" }, headersOf(16_385)].map((headers) => ({ headers })),
+    { handlerVersion: long.slice(0, 241) },
+    { contentType: "" },
+    { runAt: soon, giveUpAt: new Date() },
+    { delayMs: 2 * HOUR_MS, giveUpAt: soon },
+    { giveUpAt: new Date(Date.now() * 1000) },
+  ];
+  for (const options of wrong) {
+    await assert.rejects(rdq.guard(type, 1, String, options), /a failed call could not be stored/);
+    await assert.rejects(rdq.submit(type, 1, options), { code: /^(22|RD002)/ });
+  }
+  const stored = await rdq.guard(type, 1, fail, {
+    id: `{${randomUUID().replaceAll("-", "")}}`,
+    maxAttempts: 10_000,
+    dedupeKey: 44 as never,
+    lane: long.slice(1),
+    handlerVersion: "💳".repeat(240),
+    runAt: soon,
+    giveUpAt: soon,
+    headers: headersOf(16_384),
+  });
+  assert.equal(stored?.outcome, "new");
 });

@@ -22,16 +22,6 @@ test("handlers of one name have a policy for each queue", async () => {
   assert.deepEqual(await declared(other), { work: { jitter: 0 } });
 });
 
-test("an unknown option is named, and the handler works without it", async () => {
-  const [type, log] = [await newType(), [] as string[]];
-  await newWorker({}, log)
-    .handle(type, String, { concurrency: "many", maxAttempts: 2 } as HandlerOptions)
-    .handle(defineTask(type.queue, "other"), String, "a label" as HandlerOptions)
-    .runUntilIdle();
-  assert.match(log.join(), /the handler work ignores the unknown option "concurrency"/);
-  assert.deepEqual(await declared(type), { work: { max_attempts: 2 } });
-});
-
 test("a value that would be lost is refused at once, by name", () => {
   const wrong = [{ maxAttempts: NaN }, { jitter: null }, { backoffCapMs: "1h" }, { ladderMs: ["1"] }];
   for (const options of wrong) {

@@ -134,25 +134,6 @@ test("an operator's cancel aborts the handler, which then cannot complete", asyn
   assert.ok(await hasStatus(id, "DEAD"));
 });
 
-test("a shutdown waits for handlers, and those that stop for it spend no attempt", async (t) => {
-  const type = await newType<string>();
-  const submitted = await rdq.submitMany(type, [{ payload: "finishes" }, { payload: "stops" }, { payload: "fails" }]);
-  let started = 0;
-  const worker = newWorker({ graceMs: HOUR_MS }).handle(type, async ({ payload }, { stopping, signal }) => {
-    started++;
-    await (payload === "stops" ? setTimeout(HOUR_MS, 0, { signal: stopping }) : once(stopping, "abort"));
-    assert.ok(payload === "finishes" && !signal.aborted);
-  });
-  const stop = start(t, worker);
-  await until(() => started === 3);
-  await stop();
-  assert.deepEqual(await Promise.all(submitted.map(({ id }) => outcomes(id))), [
-    ["SUCCEEDED"],
-    ["RELEASED"],
-    ["FAILED"],
-  ]);
-});
-
 test("after the grace, handlers are handed back together, but none while it runs", async (t) => {
   const { opened, open } = gate();
   const type = await newType<string>();

@@ -37,6 +37,8 @@ const UNSTORABLE = /^(22|54)/;
 /** An AbortSignal that is made only for a handler that asks for it, since it costs more than a short task. */
 class Cancellation {
   reason: CancelledError | undefined;
+  /** Whether the handler's own code has asked for it, and not only rdq or middleware. */
+  isTaken = false;
   #controller: AbortController | undefined;
 
   get signal(): AbortSignal {
@@ -45,7 +47,7 @@ class Cancellation {
     return this.#controller.signal;
   }
 
-  /** Whether the handler can have noticed it. */
+  /** Whether any code can have noticed it. */
   get isSeen(): boolean {
     return this.#controller?.signal.aborted ?? false;
   }
@@ -74,12 +76,18 @@ export class Attempt {
   timedOut = false;
   isObserved = false;
   isTransactional = false;
+  /** Whether the handler's own code has started. */
+  hasBegun = false;
   readonly claimedAt = now();
   endedAt: number | undefined;
 
   readonly #hard = new Cancellation();
   readonly #soft = new Cancellation();
   #completing = false;
+  /** Whether the handler's own code has returned, and no signal that it had taken was aborted by then. */
+  #hasFinished = false;
+  /** Whether rdq has thrown a `CancelledError`, which a `catch` may have swallowed. */
+  #hasRefused = false;
   #timer: NodeJS.Timeout | undefined;
   #timeoutMs = Infinity;
   #deadline = Infinity;
@@ -127,13 +135,32 @@ export class Attempt {
     try {
       await whileRunning(this.task, () => body(this.task, new Context(this, sessions), this));
       this.#checkClock();
-      // Many handlers answer an abort by returning, with their work half done.
-      this.end(this.#completing ? undefined : this.#wasInterrupted() ? CANCELLED : SUCCEEDED);
+      this.end(this.#completing ? undefined : this.#isCutShort() ? CANCELLED : SUCCEEDED);
     } catch (error) {
       this.#checkClock();
       this.end(this.#judge(error));
     }
     changed();
+  }
+
+  /** Calls the application's handler, after middleware, decoding and the wait for a transaction. */
+  async ownCode(handler: () => unknown): Promise<void> {
+    if (this.#hard.reason) throw this.refuse(this.#hard.reason);
+    [this.hasBegun, this.#hasFinished] = [true, false];
+    await handler();
+    this.#hasFinished = !this.#toldBy();
+  }
+
+  /** Gives a signal to the handler's own code. */
+  take(name: "signal" | "stopping"): AbortSignal {
+    (name === "signal" ? this.#hard : this.#soft).isTaken = true;
+    return this[name];
+  }
+
+  /** Returns an error to throw, after which a return is no success. */
+  refuse(reason: CancelledError): CancelledError {
+    this.#hasRefused = true;
+    return reason;
   }
 
   /** Waits for something that the handler needs before it can begin. Its timeout counts from then. */
@@ -145,20 +172,21 @@ export class Attempt {
   async complete(transaction: Queryable): Promise<void> {
     if (isPool(transaction)) throw new TypeError("complete needs the client of a transaction, and this is a pool");
     this.#checkClock();
-    if (this.#hard.reason) throw this.#hard.reason;
+    const reason = this.#hard.reason ?? (this.#hasFinished ? undefined : this.#toldBy());
+    if (reason) throw this.refuse(reason);
     this.#completing = true;
     this.isTransactional = true;
     try {
       const sql = "select rdq.complete($1::text::uuid, $2::text::uuid)::text";
       const [held] = await call<boolean>(transaction, sql, this.task.id, this.token);
-      if (!held) throw this.interrupt(NOT_HELD);
+      if (!held) throw this.refuse(this.interrupt(NOT_HELD));
     } catch (error) {
       this.#completing = false;
       throw error;
     }
   }
 
-  /** Asks the handler to stop. Its result still counts. */
+  /** Asks the handler to stop. The result of one that has not taken `stopping` still counts. */
   cancel(why: string): void {
     if (this.isRunning && !this.#soft.reason) this.#soft.abort(new CancelledError(why));
   }
@@ -217,6 +245,19 @@ export class Attempt {
     this.timedOut = true;
     this.interrupt(message);
     this.#changed?.();
+  }
+
+  /** Returns the reason of a signal that the handler's own code has taken. */
+  #toldBy(): CancelledError | undefined {
+    return (this.#soft.isTaken ? this.#soft.reason : undefined) ?? (this.#hard.isTaken ? this.#hard.reason : undefined);
+  }
+
+  /**
+   * Many handlers answer an abort by returning, with their work half done. So may middleware, in place of calling the
+   * handler or passing its error on.
+   */
+  #isCutShort(): boolean {
+    return this.#hasRefused || (!this.#hasFinished && (this.#soft.isSeen || this.#hard.isSeen));
   }
 
   #wasInterrupted(): boolean {
@@ -284,7 +325,7 @@ class ClaimedCheckpoint implements CheckpointStore {
       if (UNSTORABLE.test(code)) throw new PermanentError(`the database cannot store the checkpoint (${code})`);
       if (code !== "RD004") throw error;
       attempt.lose();
-      throw attempt.interrupt(NOT_HELD);
+      throw attempt.refuse(attempt.interrupt(NOT_HELD));
     });
   }
 }
@@ -305,14 +346,21 @@ class Context implements TaskContext {
   }
 
   get signal(): AbortSignal {
-    return this.#attempt.signal;
+    return this.#attempt.take("signal");
   }
 
   get stopping(): AbortSignal {
-    return this.#attempt.stopping;
+    return this.#attempt.take("stopping");
   }
 
   get complete(): TaskContext["complete"] {
     return (transaction) => this.#attempt.complete(transaction);
   }
+}
+
+/** Returns the handler's context for middleware, whose looks at the signals do not count as the handler's. */
+export function forMiddleware(context: TaskContext, attempt: Attempt): TaskContext {
+  return new Proxy(context, {
+    get: (target, key): unknown => (key === "signal" || key === "stopping" ? attempt[key] : Reflect.get(target, key)),
+  });
 }

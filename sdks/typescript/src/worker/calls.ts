@@ -73,7 +73,8 @@ export function alike(attempts: readonly Attempt[]): Iterable<Attempt[]> {
   const groups = new Map<unknown, Attempt[]>();
   for (const attempt of attempts) {
     const next = attempt.outcomes[0];
-    const call = next?.kind === "released" ? next.reason : next?.kind === "snoozed" ? SNOOZE : EXCHANGE;
+    const call =
+      next?.kind === "released" ? `${attempt.hasBegun} ${next.reason}` : next?.kind === "snoozed" ? SNOOZE : EXCHANGE;
     const key = attempt.refusedUntil === undefined ? call : attempt;
     if (next && !groups.get(key)?.push(attempt)) groups.set(key, [attempt]);
   }
@@ -120,7 +121,7 @@ export class Calls {
     return claimed;
   }
 
-  /** Reports attempts that are released for one reason, that all snooze, or that have all succeeded or failed. */
+  /** Reports attempts that are released alike, that all snooze, or that have all succeeded or failed. */
   async report(attempts: readonly Attempt[]): Promise<void> {
     const next = attempts[0]?.outcomes[0];
     if (next?.kind === "snoozed") return this.#snooze(attempts);
@@ -128,8 +129,9 @@ export class Calls {
       await this.exchange(attempts, 0);
       return;
     }
-    const sql = `select task_id, dead_reason from rdq.hand_back(${CLAIMS}, $3::text, make_interval(secs => $4::float8))`;
-    const values = [...claimsOf(attempts), next.reason, next.delayMs / 1000];
+    const sql = `select task_id, dead_reason
+      from rdq.hand_back(${CLAIMS}, $3::text, make_interval(secs => $4::float8), has_begun => $5::boolean)`;
+    const values = [...claimsOf(attempts), next.reason, next.delayMs / 1000, attempts.some(({ hasBegun }) => hasBegun)];
     const deadReasons = new Map(await this.session.query<[string, string | null]>(sql, values));
     for (const attempt of attempts) {
       const deadReason = deadReasons.get(attempt.task.id);

@@ -44,11 +44,11 @@ export class Observer {
     const pair = { queue, handler: this.routes.get(queue)?.has(handler) ? handler : "_unknown" };
     try {
       metrics("rdq_attempts_total", { ...pair, outcome, error_class: errorClass ?? "" }, 1);
-      if (next?.kind === "snoozed" && deadReason) metrics("rdq_dead_letters_total", { ...pair, reason: deadReason }, 1);
+      if (deadReason) metrics("rdq_dead_letters_total", { ...pair, reason: deadReason }, 1);
       if (stale || outcome === "RELEASED") return;
       metrics("rdq_attempt_duration_seconds", pair, ((attempt.endedAt ?? now()) - attempt.claimedAt) / 1000);
-      if (deadReason) metrics("rdq_dead_letters_total", { ...pair, reason: deadReason }, 1);
-      else if (errorClass) metrics("rdq_retries_total", pair, 1);
+      if (deadReason) return;
+      if (errorClass) metrics("rdq_retries_total", pair, 1);
       else if (attemptNo > 1) metrics("rdq_successes_after_retry_total", pair, 1);
     } catch (error) {
       if (this.#isNew("metrics")) log("error", `The function for metrics has failed: ${String(error)}`);

@@ -1,3 +1,5 @@
+import { checkOptions } from "../options.js";
+
 /**
  * A handler's own values for settings of its queue. A worker stores them before it claims, and does not start if one is
  * wrong. A task's own `maxAttempts`, and the queue's setting `handlers`, overrule them.
@@ -27,7 +29,7 @@ export type Policy = Readonly<Record<string, number | number[]>>;
 export type Policies = ReadonlyMap<string, Readonly<Record<string, Policy>>>;
 
 /** The setting of each option. */
-export const SETTINGS: Readonly<Record<keyof HandlerOptions, string>> = {
+const SETTINGS: Readonly<Record<keyof HandlerOptions, string>> = {
   maxAttempts: "max_attempts",
   ambiguousAttempts: "ambiguous_attempts",
   vanishLimit: "vanish_limit",
@@ -40,9 +42,8 @@ export const SETTINGS: Readonly<Record<keyof HandlerOptions, string>> = {
 
 /** Refuses a value that would be lost on its way to the database, which checks the ranges. */
 export function policyOf(handler: string, options: HandlerOptions): Policy {
-  const given = Object.entries<unknown>({ ...options }).filter(
-    ([option, value]) => Object.hasOwn(SETTINGS, option) && value !== undefined,
-  );
+  checkOptions(`the handler ${handler}`, options, SETTINGS);
+  const given = Object.entries<unknown>({ ...options }).filter(([, value]) => value !== undefined);
   return Object.fromEntries(
     given.map(([option, value]) => {
       const amount = (each: unknown) => {

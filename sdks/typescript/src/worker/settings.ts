@@ -1,7 +1,7 @@
 import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
 import type pg from "pg";
-import type { OptionNames } from "../warnings.js";
+import { checkOptions, type OptionNames } from "../options.js";
 
 /** Takes a worker's messages, which quote no payload, and errors only with `logErrors`. `console` and pino fit. */
 export type Logger = Record<"debug" | "info" | "warn" | "error", (message: string) => void>;
@@ -36,7 +36,7 @@ export interface WorkerOptions {
   metrics?: Metrics | undefined;
 }
 
-export const WORKER_OPTIONS: OptionNames<WorkerOptions> = {
+const WORKER_OPTIONS: OptionNames<WorkerOptions> = {
   connection: true,
   concurrency: true,
   timeoutMs: true,
@@ -66,6 +66,7 @@ export const LONGEST_TIMER_MS = 24 * 86_400_000;
 
 /** Checks the options, and adds the defaults. */
 export function settingsOf(options: WorkerOptions): Settings {
+  checkOptions("Worker", options, WORKER_OPTIONS);
   const { connection = {}, logger } = options;
   if (typeof connection !== "string" && "query" in connection) {
     throw new TypeError(

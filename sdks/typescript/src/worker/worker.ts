@@ -1,14 +1,14 @@
 import type pg from "pg";
 import { survivePoolErrors } from "../database.js";
 import { PermanentError } from "../errors.js";
-import { checkName } from "../names.js";
+import { checkOptions } from "../options.js";
 import { unlessSnooze } from "../snooze.js";
+import { checkName } from "../storable.js";
 import type { Handler, Middleware, Task, TaskType, TransactionalHandler } from "../task.js";
-import { warnOfUnknown } from "../warnings.js";
-import type { Body } from "./attempt.js";
+import { type Body, forMiddleware } from "./attempt.js";
 import { Exchanger } from "./exchanger.js";
-import { type HandlerOptions, type Policy, policyOf, SETTINGS } from "./policy.js";
-import { type Settings, settingsOf, WORKER_OPTIONS, type WorkerOptions } from "./settings.js";
+import { type HandlerOptions, type Policy, policyOf } from "./policy.js";
+import { type Settings, settingsOf, type WorkerOptions } from "./settings.js";
 import { inTransaction } from "./transaction.js";
 
 const STOP_SIGNALS = ["SIGINT", "SIGTERM"] as const;
@@ -31,22 +31,22 @@ export class Worker {
   readonly #middleware: Middleware[] = [];
   #running = false;
 
-  /** @throws RangeError if an option is out of its range */
+  /** @throws TypeError if an option is unknown, and RangeError if one is out of its range */
   constructor(options: WorkerOptions = {}) {
     this.#settings = settingsOf(options);
-    this.#warnOfUnknown("Worker", options, WORKER_OPTIONS);
   }
 
   /**
    * Registers the handler of a type, and serves its queue. A payload that cannot be decoded is a dead letter.
    *
    * @param options its own retry policy, such as `{ maxAttempts: 20 }`
-   * @throws TypeError if the value of an option is no number
+   * @throws TypeError if an option is unknown, or its value is no number
    */
   handle<T>(type: TaskType<T>, handler: Handler<NoInfer<T>>, options: HandlerOptions = {}): this {
-    return this.#register(type, handler, options, (task, context) =>
-      unlessSnooze(handler(decode(type, task), context)),
-    );
+    return this.#register(type, handler, options, (bytes, context, attempt) => {
+      const task = decode(type, bytes);
+      return attempt.ownCode(() => unlessSnooze(handler(task, context)));
+    });
   }
 
   /** Registers a handler that gets a client of your pool, in a transaction that also completes the task. */
@@ -59,7 +59,9 @@ export class Worker {
     survivePoolErrors(pool);
     return this.#register(type, handler, options, (bytes, context, attempt) => {
       const task = decode(type, bytes);
-      return inTransaction(pool, attempt, (client) => unlessSnooze(handler(task, context, client)));
+      return inTransaction(pool, attempt, (client) =>
+        attempt.ownCode(() => unlessSnooze(handler(task, context, client))),
+      );
     });
   }
 
@@ -72,8 +74,9 @@ export class Worker {
 
   /**
    * Works until `signal` aborts; without one, until SIGINT or SIGTERM, of which a second one ends the process. Then it
-   * claims no more, and reports handlers as they end. After `graceMs`, it aborts the rest and hands their tasks back,
-   * which costs no attempt. It resolves at most seven seconds after that, even in an outage, and can then be run again.
+   * claims no more, and reports handlers as they end. After `graceMs`, it aborts the rest and hands their tasks back.
+   * That costs no attempt, but a task that must not be repeated becomes a dead letter if its handler had begun. It
+   * resolves at most seven seconds after the grace, even in an outage, and can then be run again.
    * A handler that ignores its signal keeps its task, also after that, until it or the process ends.
    *
    * It rejects only at its start, if the login is refused, a policy is wrong, the schema is too old, or the schema, a
@@ -81,7 +84,7 @@ export class Worker {
    * later is logged, and left out until it is back.
    */
   async run(options: { signal?: AbortSignal | undefined } = {}): Promise<void> {
-    this.#warnOfUnknown("run", options, RUN_OPTIONS);
+    checkOptions("run", options, RUN_OPTIONS);
     if (options.signal) return this.#work(false, options.signal);
     const controller = new AbortController();
     const stop = () => {
@@ -98,7 +101,7 @@ export class Worker {
    * at the start.
    */
   async runUntilIdle(options: { signal?: AbortSignal | undefined } = {}): Promise<void> {
-    this.#warnOfUnknown("runUntilIdle", options, RUN_OPTIONS);
+    checkOptions("runUntilIdle", options, RUN_OPTIONS);
     return this.#work(true, options.signal);
   }
 
@@ -131,14 +134,9 @@ export class Worker {
     checkName("handler", name);
     if (typeof handler !== "function") throw new TypeError(`the handler ${name} is no function`);
     if (bodies.has(name)) throw new Error(`the queue ${queue} has a handler ${name} already`);
-    this.#warnOfUnknown(`the handler ${name}`, options, SETTINGS);
     this.#policies.set(queue, { ...this.#policies.get(queue), [name]: policyOf(name, options) });
     this.#bodies.set(queue, bodies.set(name, body));
     return this;
-  }
-
-  #warnOfUnknown(where: string, options: object, known: object): void {
-    warnOfUnknown(where, options, known, (text) => this.#settings.log("warn", text));
   }
 
   #requireIdle(): void {
@@ -149,7 +147,7 @@ export class Worker {
 function wrap(inner: Body, middleware: Middleware): Body {
   return async (task, context, attempt) => {
     let running = 0;
-    await middleware(task, context, async () => {
+    await middleware(task, forMiddleware(context, attempt), async () => {
       running++;
       try {
         await inner(task, context, attempt);
