@@ -39,7 +39,7 @@ test("options of the wrong kind, or in the wrong place, are refused", async () =
     () => rdq.submit(type, 1, new Date() as never),
     () => rdq.submitMany(type, [{ payload: 1 }], options),
     () => newWorker().run(AbortSignal.abort() as never),
-    () => defineTask("q", "work", options),
+    () => defineTask("q", "work", { parse: String } as unknown as () => string),
     () => defineTask("q", "work", String, options),
     () => defineBytesTask("q", "work", options),
   ]) {

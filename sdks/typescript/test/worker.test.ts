@@ -2,22 +2,8 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { setTimeout } from "node:timers/promises";
 import { CancelledError, defineBytesTask, defineTask, Worker } from "rdq";
-import {
-  gate,
-  hasStatus,
-  HOUR_MS,
-  newTable,
-  newType,
-  newWorker,
-  outcomes,
-  pool,
-  rdq,
-  rows,
-  start,
-  until,
-} from "./support.js";
+import { gate, hasStatus, newTable, newType, newWorker, outcomes, pool, rdq, rows, start, until } from "./support.js";
 
 test("as many handlers run at once as there are slots, and the worker is listed meanwhile", async (t) => {
   const type = await newType();
