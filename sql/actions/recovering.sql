@@ -166,9 +166,7 @@ begin
   join rdq._left_out_phrases() w on w.code = coalesce(
     rdq._left_out(s.returns, (select t.headers ->> 'rdq_recovery' from rdq.task t where t.id = d.task_id), d, a),
     case when d.dead_at < greatest(date_trunc('second', q.since), statement_timestamp() - r.within) then 'old' end,
-    case when a.error_class = 'AMBIGUOUS' and (rdq._task_policy(d.task_id, for_recovery => true)).ambiguous_attempts = 1
-      then 'ambiguous'
-    end,
+    case when rdq._ban(d.task_id, d.life) is not null then 'ambiguous' end,
     (select 'expired' from rdq.attempt f where f.task_id = d.task_id and f.attempt_no = 1 and (f.life_deadline <= statement_timestamp()) is true)
   )
   where s.queue = _reasons_left_out.queue collate "C"
@@ -184,7 +182,7 @@ as $$
   values
     ('old', 'that failed before it was on, or too long ago'),
     ('permanent', 'whose error is PERMANENT'),
-    ('ambiguous', 'that may have had an effect, as ambiguous_attempts is 1'),
+    ('ambiguous', 'that may have had an effect, and must run only once'),
     ('ended', 'that expired or were terminated'),
     ('expired', 'that are past their expiry'),
     ('unaccounted', 'whose last trip rdq could not follow'),

@@ -1,5 +1,7 @@
 -- Marks: keys that rdq adds to the detail of an attempt, because they change how the task's attempts are counted.
 --
+--   rdq_begun      true: the handler may have done a part of its work, although it was released or could not connect.
+--                  That ends a task which runs once (_once_verdict).
 --   rdq_busy       true: the failure was busy (busy.sql)
 --   rdq_progress   true: the attempt saved a new checkpoint, and the counts of the budget restart with it.
 --                  "snoozes": only the count of snoozes restarts (engine/progress.sql).
@@ -9,7 +11,7 @@
 -- Returns the keys of the marks.
 create or replace function rdq._mark_keys() returns text[]
 language sql immutable parallel safe
-return '{rdq_busy, rdq_progress}'::text[];
+return '{rdq_begun, rdq_busy, rdq_progress}'::text[];
 
 -- Returns a detail with one more key. A detail that is no object moves under the key "detail".
 create or replace function rdq._with_mark(detail jsonb, key text, mark jsonb) returns jsonb
@@ -28,6 +30,11 @@ $$;
 create or replace function rdq._without_marks(detail jsonb) returns jsonb
 language sql immutable parallel safe
 return case when jsonb_typeof(detail) = 'object' and detail ?| rdq._mark_keys() then detail - rdq._mark_keys() else detail end;
+
+-- Tells whether an attempt with this detail has the mark rdq_begun; never null.
+create or replace function rdq._had_begun(detail jsonb) returns boolean
+language sql immutable parallel safe
+return (detail -> 'rdq_begun' = 'true') is true;
 
 -- Tells whether an attempt with this detail was busy; never null.
 create or replace function rdq._was_busy(detail jsonb) returns boolean

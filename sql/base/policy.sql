@@ -63,7 +63,7 @@ begin
   end loop;
   for place in 0 .. jsonb_array_length(rules) - 1 loop
     for depth in 0 .. last loop
-      if rdq._clip_type(chain -> depth ->> 'type') like rdq._like(rules -> place ->> 'match') then
+      if coalesce(rdq._clip_type(chain -> depth ->> 'type'), '') like rdq._like(rules -> place ->> 'match') then
         return rules -> place ->> 'class';
       end if;
     end loop;
@@ -251,13 +251,25 @@ return '{EXHAUSTED,PERMANENT,AMBIGUOUS,DEADLINE,VANISHED,UNROUTABLE,CANCELLED,BE
 create or replace function rdq._leaves_doubt(outcome text, error_class text, error_type text, detail jsonb)
 returns boolean
 language sql immutable parallel safe
-return outcome = 'LEASE_EXPIRED' or error_class = 'AMBIGUOUS' or error_type like 'http.%' and detail ? 'resent';
+return outcome = 'LEASE_EXPIRED' or error_class = 'AMBIGUOUS' or error_type like 'http.%' and detail ? 'resent'
+  or outcome = 'RELEASED' and rdq._had_begun(detail);
 
--- Tells whether only a person may repeat the work after a failure of this class. With ambiguous_attempts 1, the user
--- has said that work in doubt must not run again. That holds even if the attempt was an extra one, outside the budget.
-create or replace function rdq._forbids_repeat(error_class text, ambiguous_attempts integer) returns boolean
+-- Decides whether an attempt forbids rdq to start its task again, and returns the dead reason; otherwise null. It is
+-- the one rule for a task that runs once (_runs_once): only a person may repeat a call that may have had its effect.
+-- That holds outside the budget too, as for a submitted failure or an extra attempt.
+--
+--   an expired lease                                    VANISHED
+--   an AMBIGUOUS failure                                AMBIGUOUS
+--   a release after the handler had begun               AMBIGUOUS
+--   a failure to connect that nobody has classified     AMBIGUOUS, because the handler may have called others first
+--   any other TRANSIENT failure or release; a snooze    null
+create or replace function rdq._once_verdict(
+  runs_once boolean, outcome text, error_class text, error_type text, detail jsonb
+) returns text
 language sql immutable parallel safe
-return error_class = 'AMBIGUOUS' and ambiguous_attempts = 1;
+return case when runs_once and (rdq._leaves_doubt(outcome, error_class, error_type, detail) or rdq._had_begun(detail))
+  then case outcome when 'LEASE_EXPIRED' then 'VANISHED' else 'AMBIGUOUS' end
+end;
 
 -- Decides whether a task is dead after an attempt, and why; null means that it is retried at next_at. The counts
 -- include that attempt, and the first rule that applies wins. With max_attempts 5, ambiguous_attempts 2 and

@@ -158,6 +158,7 @@ declare
   tickets rdq._ticket[];
   failed_tickets rdq._ticket[];
   failed_handlers text[];
+  failed_max_attempts integer[];
   failed_error_numbers integer[];
 begin
   -- There is a second round only if an existing task goes away during the first.
@@ -197,7 +198,7 @@ begin
     ),
     new_task as (
       select
-        item.ordinality, item.handler, error_numbers[item.ordinality] as error_number,
+        item.ordinality, item.handler, item.max_attempts, error_numbers[item.ordinality] as error_number,
         rdq._new_ticket(
           task_id => item.id, queue => item.queue, due_at => greatest(run_ats[item.ordinality], moment), life => 0,
           give_up_at => item.give_up_at, lane_id => rdq._lane_id(item.queue, item.lane), seq => item.seq
@@ -211,8 +212,9 @@ begin
       array_agg(new_task.ticket) filter (where new_task.error_number is null),
       array_agg(new_task.ticket) filter (where new_task.error_number is not null),
       array_agg(new_task.handler) filter (where new_task.error_number is not null),
+      array_agg(new_task.max_attempts) filter (where new_task.error_number is not null),
       array_agg(new_task.error_number) filter (where new_task.error_number is not null)
-    into inserted_items, tickets, failed_tickets, failed_handlers, failed_error_numbers
+    into inserted_items, tickets, failed_tickets, failed_handlers, failed_max_attempts, failed_error_numbers
     from new_task;
 
     -- 3. Write the tickets. A task that comes with a failure waits for its backoff, or is a dead letter at once.
@@ -221,7 +223,7 @@ begin
     end if;
     if failed_tickets is not null then
       perform rdq._fail_submitted(
-        failed_tickets, failed_handlers, failed_error_numbers, errors, taken_keys => new_key_holders
+        failed_tickets, failed_handlers, failed_max_attempts, failed_error_numbers, errors, taken_keys => new_key_holders
       );
     end if;
 

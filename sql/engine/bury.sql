@@ -252,15 +252,14 @@ end
 $$;
 
 -- Tells whether a death is that of a cancelled call, and needs no announcement. Such a call may have had its effect. So
--- it is announced if its ambiguous_attempts is 1, which leaves each such doubt to a person.
+-- it is announced if its handler runs once, which leaves each such doubt to a person.
 create or replace function rdq._is_silent_cancelled_call(death rdq.dead) returns boolean
 language plpgsql stable
 -- Runs with the settings of _bury().
 as $$
 begin
   if death.error_type = rdq._cancelled_call_type() then
-    return rdq._forbids_repeat('AMBIGUOUS', (rdq._handler_policy(death.queue, death.handler)).ambiguous_attempts)
-      is not true;
+    return not rdq._runs_once(rdq._handler_policy(death.queue, death.handler), death.handler, max_attempts => null);
   end if;
   return false;
 end

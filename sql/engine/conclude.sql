@@ -164,19 +164,25 @@ begin
         when this.is_snooze then
           rdq._snooze_verdict(rdq._counted_snoozes(ending.detail), ending.not_before, ending.give_up_at)
         -- _verdict() reads ambiguous only if this attempt counts as such, and vanished only if this lease has expired.
-        else rdq._verdict(
-          outcome => ending.outcome,
-          error_class => this.counted_class,
-          spent => this.spent,
-          max_attempts => (task.policy).max_attempts,
-          ambiguous => tally.ambiguous + (ending.started_at is not null)::integer,
-          ambiguous_attempts => (task.policy).ambiguous_attempts,
-          vanished => tally.vanished + 1,
-          -- A reclaim has marked the task as a mere suspect (suspect.sql). Another task may have crashed the worker, so
-          -- ignore vanish_limit; only max_attempts applies.
-          vanish_limit => case when ending.detail ? 'suspect' then no_limit else (task.policy).vanish_limit end,
-          next_at => retry.due_at,
-          give_up_at => ending.give_up_at
+        else coalesce(
+          rdq._verdict(
+            outcome => ending.outcome,
+            error_class => this.counted_class,
+            spent => this.spent,
+            max_attempts => (task.policy).max_attempts,
+            ambiguous => tally.ambiguous + (ending.started_at is not null)::integer,
+            ambiguous_attempts => (task.policy).ambiguous_attempts,
+            vanished => tally.vanished + 1,
+            -- A reclaim has marked the task as a mere suspect (suspect.sql). Another task may have crashed the worker,
+            -- so ignore vanish_limit; only max_attempts applies.
+            vanish_limit => case when ending.detail ? 'suspect' then no_limit else (task.policy).vanish_limit end,
+            next_at => retry.due_at,
+            give_up_at => ending.give_up_at
+          ),
+          rdq._once_verdict(
+            rdq._runs_once(task.policy, task.handler, task.max_attempts),
+            ending.outcome, this.error_class, ending.error_type, ending.detail
+          )
         )
       end as verdict
     from unnest(endings, stored_failures) ending  -- With the columns of both rdq._ending and rdq._failure.
@@ -186,7 +192,8 @@ begin
     ) queue on (queue.settings).queue is not null
     cross join lateral (
       select
-        rdq._policy(queue.settings, t.handler, t.max_attempts, queues.has_policies) as policy, t.lane, t.seq,
+        rdq._policy(queue.settings, t.handler, t.max_attempts, queues.has_policies) as policy,
+        t.handler, t.max_attempts, t.lane, t.seq,
         case when t.dedupe_key is not null then rdq._is_withdrawn(ending.task_id, ending.life) end as is_withdrawn
       from rdq.task t
       where t.id = ending.task_id

@@ -66,6 +66,9 @@ language plpgsql stable
 -- Runs with the settings of _conclude().
 as $$
 declare
+  once_verdict constant text := rdq._once_verdict(
+    settings.ambiguous_attempts = 1, attempt.outcome, attempt.error_class, attempt.error_type, attempt.detail
+  );
   in_a_row integer;
 begin
   if rdq._is_snooze(attempt.outcome, attempt.error_type) then
@@ -73,20 +76,16 @@ begin
     return case when not rdq._is_withdrawn(attempt.task_id, attempt.life) then
       rdq._snooze_verdict(rdq._counted_snoozes(attempt.detail), attempt.asked_until, attempt.life_deadline)
     end;
-  elsif rdq._forbids_repeat(attempt.error_class, settings.ambiguous_attempts) then
-    return 'AMBIGUOUS';
+  elsif once_verdict is not null then
+    return once_verdict;
   elsif attempt.error_class = 'PERMANENT' and not rdq._may_be_refusal(attempt, settings) then
     return 'PERMANENT';
   elsif letter.task_id is null then
     -- Its own attempts will show the rest, unless the next one would be a repeat that its policy forbids.
-    return case when attempt.outcome = 'LEASE_EXPIRED'
-      and (settings.vanish_limit = 1 or settings.max_attempts = 1 and settings.ambiguous_attempts = 1)
-    then 'VANISHED' end;
+    return case when attempt.outcome = 'LEASE_EXPIRED' and settings.vanish_limit = 1 then 'VANISHED' end;
   elsif attempt.outcome = 'LEASE_EXPIRED' then
     -- A small budget of its own says how often the task may fail, and not that fewer crashes prove it a poison task.
-    in_a_row := case settings.ambiguous_attempts when 1 then 1 else
-      least(settings.vanish_limit, greatest(settings.max_attempts, (rdq._queue(settings.queue)).max_attempts))
-    end;
+    in_a_row := least(settings.vanish_limit, greatest(settings.max_attempts, (rdq._queue(settings.queue)).max_attempts));
     -- An attempt that has made progress is the first of a new row.
     return case when not exists (
       select from rdq.attempt a

@@ -12,6 +12,7 @@ declare
   moment constant timestamptz := clock_timestamp();
   stored rdq._failure[] := array_fill(null::rdq._failure, array[cardinality(numbers)]);
   given record;
+  own jsonb;
   failure rdq._failure;
   last_queue text collate "C";
   last_number integer;
@@ -47,11 +48,15 @@ begin
         else rdq._store_stack(given.queue, stack, its_message)
       end;
     end if;
-    if are_submitted and failures[given.number] @> '{"class": "PERMANENT", "gave_up": {}}' then
-      given.error_class := rdq._class_for_recovery(failures[given.number] -> 'gave_up', given.queue);
+    own := failures[given.number];
+    if are_submitted and own @> '{"class": "PERMANENT", "gave_up": {}}' then
+      own := own -> 'gave_up';
+      given.error_class := rdq._class_for_recovery(own, given.queue);
     end if;
     given.detail := rdq._without_marks(given.detail);
-    if given.error_class = 'AMBIGUOUS' and failures[given.number] ? 'raised' then
+    if own -> 'has_begun' = 'true' or given.error_class = 'TRANSIENT' and rdq._is_only_unsent(own, given.queue) then
+      given.detail := rdq._with_mark(given.detail, 'rdq_begun', 'true');
+    elsif given.error_class = 'AMBIGUOUS' and failures[given.number] ? 'raised' then
       if rdq._is_busy_failure(failures[given.number], (rdq._queue(given.queue)).error_rules) then
         given.detail := rdq._with_mark(given.detail, 'rdq_busy', 'true');
       end if;
@@ -108,15 +113,32 @@ as $$
   where f.error_class = 'TRANSIENT' or f.error_class = 'AMBIGUOUS' and gave_up -> 'retried' = 'true'
 $$;
 
--- Tells whether the work of a submitted failure may have been done, and its handler's policy forbids a repeat.
-create or replace function rdq._awaits_a_person(error jsonb, queue text, handler text) returns boolean
+-- Tells whether a TRANSIENT failure has its class only because a connection was not made, and not from its handler, an
+-- HTTP answer or one of the queue's error_rules.
+create or replace function rdq._is_only_unsent(failure jsonb, queue text) returns boolean
+language plpgsql stable
+as $$
+declare
+  -- It takes what the rule for "unsent" would have decided.
+  catch_all constant jsonb := '{"match": "*", "class": "AMBIGUOUS"}';
+begin
+  if failure ->> 'class' is not null or not failure @> '{"chains": [[{"unsent": true}]]}' then
+    return false;
+  end if;
+  return rdq._classify_chains(failure -> 'chains', (rdq._queue(queue)).error_rules || catch_all) = 'AMBIGUOUS';
+end
+$$;
+
+-- Tells whether the work of a submitted failure may have been done, and its task runs once.
+create or replace function rdq._awaits_a_person(error jsonb, queue text, handler text, max_attempts integer)
+returns boolean
 language plpgsql stable
 as $$
 declare
   own constant jsonb := case when error @> '{"class": "PERMANENT", "gave_up": {}}' then error -> 'gave_up' else error end;
 begin
-  return (
-    select rdq._forbids_repeat(f.error_class, (rdq._handler_policy(queue, handler)).ambiguous_attempts)
+  return rdq._runs_once(rdq._handler_policy(queue, handler, max_attempts), handler, max_attempts) and (
+    select f.error_class = 'AMBIGUOUS' or f.error_class = 'TRANSIENT' and rdq._is_only_unsent(own, queue)
     from rdq._read_failure(own, queue) f
   );
 end

@@ -1,7 +1,8 @@
 -- Fatal attempt: which attempt gives a dead letter its error and its fingerprint.
 --
--- That is its last failure or expired lease, with two exceptions. A task that dies of too many releases (UNROUTABLE)
--- shows the last of these. One that dies of snoozing shows its last snooze, whatever it had failed of before.
+-- That is its last failure or expired lease, with two exceptions. A task that dies of a release shows that: the last of
+-- too many (UNROUTABLE), or the one that interrupted a task which runs once (AMBIGUOUS). One that dies of snoozing
+-- shows its last snooze, whatever it had failed of before.
 
 -- Returns the attempt of a task that dies for a reason; no row if it has none. Give the dead_at of a letter that exists
 -- already, because the extra attempts of recovery since then have left it as it was.
@@ -24,7 +25,8 @@ as $$
       select a.* from rdq.attempt a
       where a.task_id = _fatal_attempt.task_id
         and (before_life is null or a.life < before_life or a.finished_at < before_time)
-        and (rdq._is_result_or_snooze(a.outcome, a.error_type) or reason = 'UNROUTABLE')
+        and (rdq._is_result_or_snooze(a.outcome, a.error_type) or reason = 'UNROUTABLE'
+          or reason = 'AMBIGUOUS' and rdq._had_begun(a.detail))
         and (dead_at is null or a.extra is null or a.finished_at <= dead_at)
       order by a.attempt_no desc limit 1
     ) a

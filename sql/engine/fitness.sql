@@ -1,26 +1,35 @@
 -- Fitness: whether the policy of a waiting task allows another attempt.
 --
--- _conclude() has allowed one, but the policy may have changed since. So a claim asks again, for each task that has a
--- history. The dedupe keys and rdq.why ask the same function what a claim will do.
+-- _conclude() has allowed one, but the policy may have changed since, as when an operator forbids repeats during an
+-- incident. So a claim asks again, for each task that has a history. The dedupe keys and rdq.why ask the same function
+-- what a claim will do.
 
--- Tells whether the policy of a handler forbids the next attempt of a task, which has an AMBIGUOUS failure in this life.
--- A guard can store such a failure, and recovery send its task, before any worker has declared that policy.
-create or replace function rdq._failed_before_its_policy(task_id uuid, life integer, given jsonb) returns boolean
+-- Returns the _once_verdict() of the last attempt that has one in a life of a task that runs once; otherwise null.
+create or replace function rdq._once_verdict_of_life(task_id uuid, life integer) returns text
 language plpgsql stable
 -- Runs with the settings of its callers.
 as $$
-declare
-  all_of_them constant integer := 2147483647;
 begin
-  if given -> 'ambiguous_attempts' = '1' or given -> 'max_attempts' = '1' and rdq._is_extra(task_id, life) then
-    return exists (
-      select from rdq._brief_history(task_id, last_no => all_of_them, max_results => all_of_them) a
-      where a.life = _failed_before_its_policy.life and a.error_class = 'AMBIGUOUS'
-    );
-  end if;
-  return false;
+  -- Reads attempt_pkey backwards.
+  return (
+    select v.verdict
+    from rdq.attempt a
+    cross join lateral rdq._once_verdict(true, a.outcome, a.error_class, a.error_type, a.detail) v (verdict)
+    where a.task_id = _once_verdict_of_life.task_id
+      and (a.life = _once_verdict_of_life.life and v.verdict is not null) is true
+    order by a.attempt_no desc
+    limit 1
+  );
 end
 $$;
+
+-- Returns the dead reason with which a stored task awaits a person, because it runs once and may have had its effect in
+-- this life; otherwise null.
+create or replace function rdq._ban(task_id uuid, life integer) returns text
+language sql stable
+return case when (rdq._task_policy(task_id, for_recovery => true)).ambiguous_attempts = 1
+  then rdq._once_verdict_of_life(task_id, life)
+end;
 
 -- Decides the reason for which a task that has spent so much must die instead of starting; null lets it start. The
 -- arguments between life and spent are those of _policy().
@@ -33,14 +42,10 @@ as $$
 declare
   policy constant rdq.queue := rdq._policy(settings, handler, max_attempts, has_policies);
 begin
-  if has_policies and 1 in (policy.ambiguous_attempts, policy.max_attempts) and rdq._failed_before_its_policy(
-    task_id, life, rdq._given_policy(settings, handler) - case when max_attempts > 1 then 'max_attempts' else '' end
-  ) then
-    return 'AMBIGUOUS';
-  elsif spent >= policy.max_attempts and not rdq._is_extra(task_id, life) then
-    return 'EXHAUSTED';
-  end if;
-  return null;
+  return coalesce(
+    case when rdq._runs_once(policy, handler, max_attempts) then rdq._once_verdict_of_life(task_id, life) end,
+    case when spent >= policy.max_attempts and not rdq._is_extra(task_id, life) then 'EXHAUSTED' end
+  );
 end
 $$;
 

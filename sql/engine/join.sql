@@ -39,7 +39,7 @@ begin
     where t.dedupe_key is not null
       and case when is_serializable then t.id <> all (known) else (select k.id from rdq.task k where k.id = t.id) is null end
       -- A join would drop the failure, and nobody would learn that the work may have been done.
-      and (t.error is null or not rdq._awaits_a_person(t.error, t.queue, t.handler))
+      and (t.error is null or not rdq._awaits_a_person(t.error, t.queue, t.handler, t.max_attempts))
       and t.error ->> 'type' is distinct from rdq._cancelled_call_type()
     order by h.key_hash, t.ordinality
   loop

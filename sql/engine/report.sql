@@ -131,7 +131,8 @@ with either message, and all of them together 16 MiB.
 Without a `class`, `chains` may give the facts that decide it. It has an array for each error that came together, with
 the error and its causes, outermost first, each as `{"type", "class", "status", "unsent"}`. Beside an HTTP `status`,
 give the answer''s `headers`, as an object of texts, and its `body`. rdq reads from them how long to wait, with or
-without a `class`, and keeps them as the `detail`, unless you give one.
+without a `class`, and keeps them as the `detail`, unless you give one. `unsent` says that no connection was made. That
+is `TRANSIENT`, but it ends a task that runs once, whose handler may have called something else first.
 
 `hints` is an array of what the exceptions of libraries carry, each as `{"status", "headers"}` or `{"codes"}`. They
 change no class and are not stored. They decide how long to wait, and whether recovery takes the failure for an outage.
@@ -169,6 +170,9 @@ The history shows the attempt as `RELEASED`. It does not use up the budget, unle
 beyond `max_releases`, it waits at least as long as after a failure. Without a delay, a task from `rdq.claim_ahead`
 returns to its place in the queue.
 
+Set `has_begun` if the handler had started, as when a shutdown interrupts it. A task that runs once then becomes an
+`AMBIGUOUS` dead letter. For any other task it changes nothing.
+
 Errors: RD002, RD007, 55P03.';
 
 create or replace function rdq.hand_back(
@@ -187,8 +191,7 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
-  release constant jsonb := jsonb_build_object('message', rdq._clip_message(reason))
-    || case when has_begun then '{"detail": {"rdq_begun": true}}' else '{}' end::jsonb;
+  release constant jsonb := jsonb_build_object('message', rdq._clip_message(reason), 'has_begun', has_begun);
   leases rdq.lease[];
   endings rdq._ending[];
 begin
@@ -234,7 +237,8 @@ $$;
 
 comment on function rdq.hand_back(uuid[], uuid[], text, interval, boolean) is
 'Does an `rdq.release`, and says what has become of each task. Only those that the caller still held have a row. It has
-a `dead_reason` if the release has spent its budget, or if its deadline comes before its next attempt.
+a `dead_reason` if the release has spent its budget, if its deadline comes before its next attempt, or if it runs once
+and had begun.
 
 Errors: RD002, RD007, 55P03.';
 

@@ -215,8 +215,9 @@ A task may run more than once, so its handler must be idempotent.
   submit stores another task, which runs afterwards. A race with a cancel or a redrive may store one too
 - `handler_version`: the version of the handler that the task was made for
 - `error`: the failure that made you submit this work, as `{"type", "message", "stack", "class", "at", "detail",
-  "retry_after"}`. It becomes attempt 1 and does not use up the budget. But where `ambiguous_attempts` is 1, an
-  `AMBIGUOUS` failure makes a dead letter at once, which joins no task and takes no key. If its class is `PERMANENT`
+  "retry_after"}`. It becomes attempt 1, and does not use up the budget unless the task''s or its handler''s own
+  `max_attempts` is 1. If the task runs once, a failure that may have had its effect makes a dead letter at once, which
+  joins no task and takes no key. If its class is `PERMANENT`
   only because your own retries are over, add `"gave_up": {"type", "class", "retried", "expires"}`. In a queue with
   `recover`, the letter is then `EXHAUSTED` if that error is `TRANSIENT`, or `AMBIGUOUS` and `retried`, and recovery may
   send it until `expires`. The class `CANCELLED` keeps a call that its caller has cut off, as a `CANCELLED` dead letter

@@ -1,7 +1,7 @@
 -- Submitted failure: a producer has tried the work itself, and submits the task together with the error.
 --
 -- The error becomes attempt 1. The task then waits for its first backoff, or is a dead letter at once. That attempt ran
--- outside rdq, so it does not count towards max_attempts.
+-- outside rdq, so it does not count towards max_attempts, unless the task or its handler is allowed only one.
 --
 --   ticket        a task's queue entry: a row in rdq.due while it waits, in rdq.dead once it is a dead letter
 --   life          how often the task has been redriven, so 0 here
@@ -14,11 +14,12 @@
 -- _conclude() does this job for the failures of workers. It reads each task and its history, which would make
 -- serializable submits abort each other. So all that is known of a task comes here in the arguments.
 
--- Records attempt 1 of new tasks of one queue, and writes their tickets. tickets, handlers and numbers have an element
--- for each task, whose error is errors[number]. taken_keys are the ids of the tasks that have just taken a dedupe key.
+-- Records attempt 1 of new tasks of one queue, and writes their tickets. The first four arrays have an element for
+-- each task, whose error is errors[number]. taken_keys are the ids of the tasks that have just taken a dedupe key.
 create or replace function rdq._fail_submitted(
   tickets rdq._ticket[],
   handlers text[],
+  own_max_attempts integer[],
   numbers integer[],
   errors jsonb[],
   taken_keys uuid[]
@@ -44,7 +45,9 @@ begin
   -- 2. Record the attempts, and decide for each task when it is retried, or why it is dead.
   with failed as materialized (
     select
-      item.*, rdq._jittered(rdq._backoff(1, own.policy), (own.policy).jitter) as backoff, (own.policy).ambiguous_attempts,
+      item.*, rdq._jittered(rdq._backoff(1, own.policy), (own.policy).jitter) as backoff,
+      rdq._runs_once(own.policy, item.handler, item.max_attempts) as runs_once,
+      rdq._has_one_attempt(own.policy, item.handler, item.max_attempts) as has_one_attempt,
       -- The earliest retry that the error asks for, as with Retry-After.
       case when rdq._may_wait(errors[item.number]) then
         rdq._asked_until(own.policy, errors[item.number], item.give_up_at, moment)
@@ -52,9 +55,10 @@ begin
       -- A producer whose own retries are over says PERMANENT, and puts the real error into gave_up. If recovery may
       -- repeat that work, step 1 has taken the class from there; only then do the two classes differ.
       case when errors[item.number] ->> 'class' <> item.error_class then errors[item.number] -> 'gave_up' end as gave_up
-    from unnest(numbers, handlers, tickets, failures) item (number, handler)
-    -- A task's own max_attempts changes none of the values that are read here.
-    cross join lateral (select rdq._policy(settings, item.handler, null, has_policies) as policy offset 0) own
+    from unnest(numbers, handlers, own_max_attempts, tickets, failures) item (number, handler, max_attempts)
+    cross join lateral (
+      select rdq._policy(settings, item.handler, item.max_attempts, has_policies) as policy offset 0
+    ) own
   ),
   recorded as (
     insert into rdq.attempt (
@@ -90,13 +94,14 @@ begin
     select case
       when item.error_type = rdq._cancelled_call_type() then 'CANCELLED'
       when item.gave_up is not null then 'EXHAUSTED'
-      when rdq._forbids_repeat(item.error_class, item.ambiguous_attempts) then 'AMBIGUOUS'
-      -- No limit on attempts applies, so only a PERMANENT error or the deadline can end the task.
-      else rdq._verdict(
-        outcome => 'FAILED', error_class => item.error_class, next_at => item.next_at, give_up_at => item.give_up_at,
-        spent => 0, max_attempts => null,
-        ambiguous => 0, ambiguous_attempts => null,
-        vanished => 0, vanish_limit => null
+      else coalesce(
+        rdq._once_verdict(item.runs_once, 'FAILED', item.error_class, item.error_type, item.detail),
+        rdq._verdict(
+          outcome => 'FAILED', error_class => item.error_class, next_at => item.next_at, give_up_at => item.give_up_at,
+          spent => 1, max_attempts => case when item.has_one_attempt then 1 end,
+          ambiguous => 0, ambiguous_attempts => null,
+          vanished => 0, vanish_limit => null
+        )
       )
     end as dead_reason
   ) verdict;

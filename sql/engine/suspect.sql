@@ -7,7 +7,7 @@
 --   nothing else ran on its worker, or
 --   twice in a row, nothing else there had vanished before. Once is not enough, because a new task may be a culprit too.
 --
--- A vanish_limit of 1 forbids every repeat, and no task outlasts its budget.
+-- A vanish_limit or ambiguous_attempts of 1 forbids every repeat, and no task outlasts its budget.
 --
 -- The findings are in the detail of the attempt, where people and the next claim read them. A worker is known by its name.
 -- Two claims under one name may each start a suspect; if these vanish, neither is blamed.
@@ -45,7 +45,7 @@ begin
     ) near
     cross join lateral rdq._spending(l.task_id, l.life, true, t.policy, near.restarts) h
     cross join lateral (select (t.policy).max_attempts - h.spent - 1) b (attempts_left)
-    where (t.policy).vanish_limit > 1 and b.attempts_left > 0
+    where (t.policy).vanish_limit > 1 and (t.policy).ambiguous_attempts > 1 and b.attempts_left > 0
       and (h.vanished + 2 >= (t.policy).vanish_limit or b.attempts_left = 1)
   ),
   crash as materialized (

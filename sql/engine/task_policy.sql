@@ -128,8 +128,21 @@ return case
   else settings
 end;
 
--- Returns the policy by which recovery judges a task. Whoever allows a task or a handler one attempt does not want a
--- doubtful call repeated, so that counts as an ambiguous_attempts of 1. A queue's max_attempts says no such thing.
+-- Tells whether a task is allowed one attempt by a max_attempts of its own, or of its handler. A queue's does not count,
+-- because with recovery it only says that there are no retries in between.
+create or replace function rdq._has_one_attempt(policy rdq.queue, handler text, max_attempts integer) returns boolean
+language sql stable
+-- Inlined into its callers.
+return policy.max_attempts = 1 and (max_attempts is not null or rdq._given_policy(policy, handler) ? 'max_attempts');
+
+-- Tells whether a task runs once: rdq never by itself repeats a call of it that may have had its effect.
+-- _once_verdict() says which those are.
+create or replace function rdq._runs_once(policy rdq.queue, handler text, max_attempts integer) returns boolean
+language sql stable
+-- Inlined into its callers.
+return policy.ambiguous_attempts = 1 or rdq._has_one_attempt(policy, handler, max_attempts);
+
+-- Returns the policy by which recovery judges a task. Its ambiguous_attempts is 1 if the task runs once.
 create or replace function rdq._recovery_policy(
   settings rdq.queue, handler text, max_attempts integer, has_policies boolean
 ) returns rdq.queue
@@ -138,10 +151,8 @@ as $$
 declare
   policy rdq.queue := rdq._policy(settings, handler, max_attempts, has_policies);
 begin
-  if policy.max_attempts = 1 then
-    if max_attempts is not null or has_policies and rdq._given_policy(settings, handler) ? 'max_attempts' then
-      policy.ambiguous_attempts := 1;
-    end if;
+  if rdq._runs_once(policy, handler, max_attempts) then
+    policy.ambiguous_attempts := 1;
   end if;
   return policy;
 end

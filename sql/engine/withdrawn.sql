@@ -115,17 +115,11 @@ create or replace function rdq._withdrawn_reason(task_id uuid, queue text, life 
 language plpgsql stable
 -- Runs with the settings of its callers.
 as $$
+declare
+  ban constant text := rdq._ban(task_id, life);
 begin
-  -- Under an ambiguous_attempts of 1, a person must find out whether the work was done. Alerts ignore CANCELLED.
-  return coalesce((
-    select coalesce(died_as, case a.outcome when 'LEASE_EXPIRED' then 'VANISHED' else 'AMBIGUOUS' end)
-    from rdq.attempt a
-    where (rdq._task_policy(_withdrawn_reason.task_id)).ambiguous_attempts = 1
-      and a.task_id = _withdrawn_reason.task_id and a.life = _withdrawn_reason.life
-      and rdq._leaves_doubt(a.outcome, a.error_class, a.error_type, a.detail)
-    order by a.attempt_no desc
-    limit 1
-  ), 'CANCELLED');
+  -- If the task runs once, a person must find out whether its work was done. Alerts ignore CANCELLED.
+  return case when ban is null then 'CANCELLED' else coalesce(died_as, ban) end;
 end
 $$;
 

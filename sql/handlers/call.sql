@@ -85,8 +85,8 @@ begin
   return jsonb_strip_nulls(jsonb_build_object(
     'type', error_type, 'message', message, 'stack', rdq._sql_stack(context),
     'detail', nullif(jsonb_strip_nulls(jsonb_build_object('table', nullif(relation, ''), 'constraint', nullif(violated, ''))), '{}'),
-    -- "unsent" says that the attempt had no effect, which by default makes it TRANSIENT. Giving a class instead would
-    -- override the queue's error_rules.
+    -- "unsent" makes it TRANSIENT by default. Giving a class instead would override the queue's error_rules, and repeat
+    -- a handler that runs once, although no rollback undoes what it has done through a foreign server.
     'chains', jsonb_build_array(jsonb_build_array(jsonb_build_object('type', error_type, 'unsent', may_pass)))
   ));
 end

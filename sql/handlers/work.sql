@@ -197,7 +197,10 @@ begin
     -- does; the release then only frees the task's place in its lane. Or the handler has ended its own task, which the
     -- rollback undoes; the release then hands the task back.
     rollback;
-    perform rdq.release(array[task.task_id], array[task.claim_token], 'the handler has ended its own task, so its work was undone', '1 minute');
+    perform rdq.release(
+      array[task.task_id], array[task.claim_token], 'the handler has ended its own task, so its work was undone',
+      delay => '1 minute', has_begun => true
+    );
   end if;
   commit;
 end

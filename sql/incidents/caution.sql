@@ -86,6 +86,9 @@ begin
   -- doubt.
   if letter.reason = 'DEAD_LETTERED' then
     return false;
+  elsif letter.reason = 'AMBIGUOUS' and letter.error_class = 'TRANSIENT' then
+    -- It runs once, and has died of a failure to connect.
+    return true;
   end if;
   if letter.life > 0 then
     select h.first_no into first_no from rdq._life_counts(letter.task_id, letter.life, has_history => true) h;

@@ -234,9 +234,7 @@ begin
       rdq._hint_for_chat(first, judges_error => within is not null and not fact.blames_destination),
       case
         when within is null then case when kind = 'new_cause' and fact.blames_destination and not is_open
-          and not rdq._forbids_repeat(
-            fact.error_class, (rdq._task_policy(fact.task_id, for_recovery => true)).ambiguous_attempts
-          ) then
+          and rdq._ban(fact.task_id, fact.life) is null then
           E'\nSuch tasks stay dead until a redrive. With the queue setting `recover`, rdq sends them again when an outage ends.'
         end
         when rdq._recovery_is_stopped(first) then E'\nThe recovery of this cause is stopped, so its dead letters stay dead.'
@@ -252,8 +250,7 @@ begin
           from rdq.task t
           where t.id = fact.task_id and (select m.due_at from rdq.recovery_task m where m.task_id = t.id) is not null
         )
-        when fact.error_class = 'TRANSIENT' or fact.error_class = 'AMBIGUOUS'
-          and (rdq._task_policy(fact.task_id, for_recovery => true)).ambiguous_attempts > 1
+        when fact.error_class in ('TRANSIENT', 'AMBIGUOUS') and rdq._ban(fact.task_id, fact.life) is null
           then format(E'\nIf they die, rdq keeps trying for up to %s.', rdq._in_words(within))
       end
     ),

@@ -370,7 +370,7 @@ as $$
     select d.handler, min(coalesce(d.error_type, 'an error')) as error_type, count(*) as letters
     from rdq._latest_deaths(q.queue, statement_timestamp() - interval '3 days', 100) d
     where d.reason in ('EXHAUSTED', 'AMBIGUOUS')
-      and (d.error_class = 'TRANSIENT' or (rdq._task_policy(d.task_id, for_recovery => true)).ambiguous_attempts > 1)
+      and rdq._ban(d.task_id, d.life) is null
       and not rdq._died_of_snoozing(d.error_class, d.error_type)
     group by d.fingerprint, d.handler
     having count(*) >= 20

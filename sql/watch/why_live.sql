@@ -142,7 +142,7 @@ begin
     when rdq._gives_way(task.id, ticket.life, task.queue, rdq._key_hash(task.dedupe_key)) then 'superseded'
   end;
   return query
-  select code, case when code = 'exhausted' and unfit = 'AMBIGUOUS' then 'ambiguous' else 'pending' end,
+  select code, case when code = 'exhausted' and unfit <> 'EXHAUSTED' then 'ambiguous' else 'pending' end,
     timestamptz 'infinity', jsonb_build_object('give_up_at', ticket.give_up_at)
   where code is not null;
 end

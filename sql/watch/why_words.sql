@@ -219,8 +219,7 @@ as $$
       'It has used up the attempts that it is now allowed. The claim that finds it makes it a dead letter.',
       'If it should still run, redrive it then.'),
     ('exhausted', 'ambiguous', '{history}',
-      'It may have had its effect, and its handler has an ambiguous_attempts of 1. The claim that finds it makes it a '
-        'dead letter.',
+      'It may have had its effect, and must run only once. The claim that finds it makes it a dead letter.',
       'Find out whether its work was done. If not, redrive it then.'),
     ('withdrawn', 'pending', '{tick}',
       'Its producer has withdrawn it, so it will not start. The next tick cancels it.',
