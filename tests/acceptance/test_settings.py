@@ -52,7 +52,7 @@ EXAMPLES: Settings = {
     "lane_on_dead": "park",
     "breaker": {"share": 0.75, "sample": 7, "cooldown": "00:00:31", "cap": "00:32:00", "probes": 3},
     "redact": ["$.card"],
-    "dedupe_while": "waiting",
+    "dedupe_while": "live",
     "recover": {"every": "00:33:00", "within": "10:00:00"},
     "on_dead": {"queue": "alerts", "handler": "refund"},
     "on_event": {"queue": "alerts", "handler": "chat", "console_url": "https://rdq.example.com"},
@@ -147,8 +147,9 @@ def by_command(site: Site, verb: str, queue: str, settings: Settings) -> None:
 
 
 def by_file(site: Site, _verb: str, queue: str, settings: Settings) -> None:
-    # A file leaves handlers alone unless it names that setting.
-    apply(site, queues={queue: settings | {"handlers": settings["handlers"] or {}}})
+    # A file leaves these alone unless it names them.
+    usual = {"handlers": {}, "redact": [], "dedupe_while": "waiting", "lane_order": "free"}
+    apply(site, queues={queue: settings | {key: settings[key] or usual[key] for key in usual}})
 
 
 def test_every_setting_has_an_example_that_is_not_its_default(site: Site, defaults: Settings):

@@ -105,7 +105,7 @@ async def idempotency(stage: Stage) -> None:
     blocks = """select exists (
         select from pg_locks
         where not granted and pg_backend_pid() = any (pg_blocking_pids(pid)))"""
-    await _fill(stage, 0)
+    await _fill(stage, 0, dedupe_while="live")
     for what, task, key in ("id", uuid4(), None), ("dedupe key", None, "key"):
         async with asyncio.TaskGroup() as group, stage.one.transaction():
             first = await _submit(stage, stage.one, task, key)

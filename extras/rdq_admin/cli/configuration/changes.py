@@ -1,9 +1,9 @@
 """Applies a configuration file to the database, and tells what it has changed.
 
 A queue, lane or endpoint in the file gets exactly the settings of the file. Settings that the file
-leaves out get their defaults, except for ``handlers``: that is how an operator overrules the code,
-so it must outlast a deploy. Whatever the file does not name is left alone. Likewise, a role in the
-file gets exactly the capabilities of the file.
+leaves out get their defaults, except for the `protections`, which must outlast a deploy. Whatever
+the file does not name is left alone. Likewise, a role in the file gets exactly the capabilities of
+the file.
 
 Everything happens in one transaction. A dry run makes the same changes and rolls them back, so that
 the database checks the values, and shows them as it would store them.
@@ -18,6 +18,7 @@ from typing import Final
 
 import psycopg
 
+from rdq_admin.cli.configuration import protections
 from rdq_admin.cli.configuration.config_file import (
     Configuration,
     ConfigurationError,
@@ -65,7 +66,7 @@ class Change:
 
 @dataclass
 class Changes:
-    """The changes, and the queues and endpoints that the file does not name."""
+    """The changes, and the queues, endpoints and protections that the file does not name."""
 
     made: list[Change] = field(default_factory=list)
     left_alone: list[str] = field(default_factory=list)
@@ -128,8 +129,7 @@ class _Application:
         # Sorted, because two transactions that lock rows in different orders could deadlock.
         for queue, table in [*self._new_targets(), *sorted(file.queues.items())]:
             settings = self._known(("queues", queue), table, names)
-            defaults = {name: None for name in names if name != "handlers"}
-            do = partial(rdq.set_queue, queue, {**defaults, **settings})
+            do = partial(self._set_queue, queue, settings, names)
             self._set(("queues", queue), settings, do, partial(rdq.queue, queue))
             self._stand_in(queue)
         for (queue, lane), table in sorted(file.lanes.items()):
@@ -147,6 +147,21 @@ class _Application:
             settings = self._known(("access", role), table, [*CAPABILITIES])
             do = partial(rdq.set_access, role, settings)
             self._set(("access", role), settings, do, partial(rdq.access, role))
+
+    def _set_queue(self, queue: str, given: Table, names: list[str]) -> None:
+        settings: dict[str, object] = {**dict.fromkeys(names), **given}
+        if stored := self._rdq.locked_queue(queue):
+            kept = protections.kept(stored, given)
+            settings = {name: value for name, value in settings.items() if name not in kept}
+            if isinstance(handlers := given.get("handlers"), Mapping):
+                settings["handlers"] = handlers = dict(handlers)
+                for handler, ones in protections.kept_in_handlers(stored, given).items():
+                    handlers[handler] = {**handlers.get(handler, {}), **ones}
+                    kept |= {f"handlers.{handler}.{name}": one for name, one in ones.items()}
+            self.changes.left_alone += [
+                f"queue {queue}: {name} = {_shown(name, value)}" for name, value in kept.items()
+            ]
+        self._rdq.set_queue(queue, settings)
 
     def _new_targets(self) -> list[tuple[str, Table]]:
         """Return the missing queues that others send events to, without their own such settings."""

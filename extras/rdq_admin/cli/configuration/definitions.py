@@ -77,6 +77,12 @@ class Definitions:
         ).fetchone()
         return row and _without(row[0], NOT_SETTINGS)
 
+    def locked_queue(self, queue: str) -> Row | None:
+        """Return the settings like `queue`, and keep others from changing them until the commit."""
+        lock = "select rdq.alter_queue(q.queue, '{}') from rdq.queues q where q.queue = %s"
+        self._connection.execute(lock, [queue])
+        return self.queue(queue)
+
     def lane(self, queue: str, lane: str) -> Row:
         """Return a lane's own settings, with None for each that it takes from its queue."""
         [(own,)] = self._connection.execute(

@@ -1,8 +1,10 @@
 """The command apply changes queues and endpoints as the file says, or changes nothing."""
 
+import json
 import re
 import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 from uuid import uuid4
@@ -18,6 +20,7 @@ from tests.admin.cli.configuration.conftest import Apply, Contents
 from tests.conftest import Connect
 from tests.support.commands import ROOT, rdq_runner
 from tests.support.in_process import in_process
+from tests.support.waiting import wait_until
 
 FILE = """
 [queues.payments]
@@ -339,3 +342,68 @@ def test_apply_without_a_file_is_a_usage_error(database: str) -> None:
     done = in_process("apply", RDQ_DSN=database)
     assert done.returncode == 2
     assert "--config rdq.toml" in done.stderr
+
+
+PROTECTIONS = {
+    "handlers": {"refund": {"max_attempts": 3}},
+    "redact": ["$.card"],
+    "dedupe_while": "live",
+    "lane_order": "strict",
+    "lane_by": "handler",
+    "ambiguous_attempts": 1,
+    "vanish_limit": 1,
+}
+
+
+def settings_of(db: psycopg.Connection[Any]) -> Any:
+    return db.execute("select settings from rdq.queue_settings where queue = 'q'").fetchall()[0][0]
+
+
+def test_protections_stay_and_are_listed_until_the_file_names_them(apply: Apply, db: Any) -> None:
+    apply("[queues.q]\n")
+    defaults = settings_of(db)
+    db.execute("select rdq.alter_queue('q', %s)", [Jsonb(PROTECTIONS)])
+    for options in ["--dry-run"], []:
+        assert apply("[queues.q]\n", *options).stdout.splitlines() == [
+            *(
+                f"  queue q: {name} = {json.dumps(value)} is not in the file: left alone"
+                for name, value in PROTECTIONS.items()
+            ),
+            "nothing to change",
+        ]
+    assert settings_of(db) == defaults | PROTECTIONS
+    named = [f"{name} = {json.dumps(defaults[name])}" for name in PROTECTIONS if name != "lane_by"]
+    assert "left alone" not in apply("\n".join(["[queues.q]", *named])).stdout
+    assert settings_of(db) == defaults
+
+
+def test_other_limits_than_1_get_their_defaults(apply: Apply, db: Any) -> None:
+    apply("[queues.q]\n")
+    defaults = settings_of(db)
+    apply('[queues.q]\nambiguous_attempts = 2\nvanish_limit = 2\nlane_by = "handler"\n')
+    apply("[queues.q]\n")
+    assert settings_of(db) == defaults
+
+
+def test_the_1_of_a_handler_stays_until_the_file_gives_another_value(apply: Apply, db: Any) -> None:
+    by_hand = {"handlers": {"charge": {"ambiguous_attempts": 1, "jitter": 0}}}
+    db.execute("select rdq.create_queue('q', %s)", [Jsonb(by_hand)])
+    shown = apply("[queues.q.handlers.mail]\njitter = 0\n").stdout
+    assert "queue q: handlers.charge.ambiguous_attempts = 1 is not in the file" in shown
+    kept = {"charge": {"ambiguous_attempts": 1}, "mail": {"jitter": 0}}
+    assert settings_of(db)["handlers"] == kept
+    apply("[queues.q.handlers]\ncharge = 3\n", exits=1)
+    apply("[queues.q.handlers.charge]\nambiguous_attempts = 2\n")
+    assert settings_of(db)["handlers"] == {"charge": {"ambiguous_attempts": 2}}
+
+
+def test_a_1_that_is_set_while_apply_begins_stays(apply: Apply, connect: Connect, db: Any) -> None:
+    apply("[queues.q]\nambiguous_attempts = 2\n")
+    blocks = """select exists (
+        select from pg_locks where not granted and pg_backend_pid() = any (pg_blocking_pids(pid)))"""
+    with ThreadPoolExecutor(1) as pool, (operator := connect()).transaction():
+        operator.execute("""select rdq.alter_queue('q', '{"ambiguous_attempts": 1}')""")
+        applied = pool.submit(apply, "[queues.q]\n")
+        wait_until(lambda: applied.done() or operator.execute(blocks).fetchall() == [(True,)])
+    applied.result()
+    assert settings_of(db)["ambiguous_attempts"] == 1

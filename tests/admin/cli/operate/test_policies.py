@@ -48,7 +48,7 @@ def test_apply_decides_handlers_only_if_the_file_names_it(rdq: Rdq, tmp_path: Pa
     def apply(text: str) -> None:
         (file := tmp_path / "rdq.toml").write_text(text)
         rdq("apply", "--config", file)
-        assert rdq("apply", "--config", file).stdout == "nothing to change\n"
+        assert rdq("apply", "--config", file).stdout.endswith("nothing to change\n")
 
     by_hand = {"refund": {"max_attempts": 30, "jitter": 0}, "mail": {"jitter": 0}}
     rdq("queue", "create", "q", f"handlers={json.dumps(by_hand)}")

@@ -1,0 +1,44 @@
+"""The settings of a queue that ``rdq-runner apply`` keeps unless the file names them.
+
+Their defaults would show secrets, repeat calls, or change which tasks run and in which order. A
+deploy must not do that merely because a setting was made by hand, or by an earlier release.
+"""
+
+from collections.abc import Mapping
+from typing import Final
+
+from rdq_admin.cli.configuration.config_file import Table
+from rdq_admin.cli.configuration.definitions import Row
+
+_FORBID_REPEATS: Final = ("ambiguous_attempts", "vanish_limit")
+
+
+def kept(stored: Row, given: Table) -> Row:
+    """Return the stored settings that stay, beside those that the file gives."""
+    protects = {
+        "handlers": bool(stored["handlers"]),
+        "redact": bool(stored["redact"]),
+        "dedupe_while": stored["dedupe_while"] == "live",
+        "lane_order": stored["lane_order"] == "strict",
+        # Without it, new tasks would have no lane, and so no order.
+        "lane_by": stored["lane_by"] == "handler"
+        and stored["lane_order"] == "strict"
+        and "lane_order" not in given,
+    }
+    found = {name: stored[name] for name, does in protects.items() if does and name not in given}
+    return found | _ones(stored, given)
+
+
+def kept_in_handlers(stored: Row, given: Table) -> dict[str, Row]:
+    """Return, by handler, what stays although the file decides the rest of ``handlers``."""
+    policies, wanted = stored["handlers"], given.get("handlers")
+    if not (isinstance(policies, Mapping) and isinstance(wanted, Mapping)):
+        return {}
+    ones = {name: _ones(policy, wanted.get(name, {})) for name, policy in policies.items()}
+    return {name: policy for name, policy in ones.items() if policy}
+
+
+def _ones(stored: object, given: object) -> Row:
+    if not (isinstance(stored, Mapping) and isinstance(given, Mapping)):
+        return {}
+    return {name: 1 for name in _FORBID_REPEATS if stored.get(name) == 1 and name not in given}
