@@ -34,6 +34,8 @@ import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Lazy;
 import org.springframework.context.annotation.Scope;
 import org.springframework.core.NestedExceptionUtils;
+import org.springframework.core.env.StandardEnvironment;
+import org.springframework.core.env.SystemEnvironmentPropertySource;
 import org.springframework.dao.DuplicateKeyException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.support.JdbcTransactionManager;
@@ -123,6 +125,19 @@ class StarterTest extends DatabaseTest {
     var error = assertThrows(RuntimeException.class, () -> start(Careful.class, "logging.level.root=off", property).close());
     String message = NestedExceptionUtils.getMostSpecificCause(error).getMessage();
     assertTrue(message.contains(complaint), message);
+  }
+
+  @Test
+  void variablesThatOnlyBeginLikeThePropertiesDoNotStopTheStart() {
+    var environment = new StandardEnvironment();
+    String name = StandardEnvironment.SYSTEM_ENVIRONMENT_PROPERTY_SOURCE_NAME;
+    environment.getPropertySources().replace(name, new SystemEnvironmentPropertySource(name,
+        Map.of("RDQ", "/src/rdq", "RDQ_DSN", "dbname=shop", "RDQ_WORKER_SERVICE_PORT", "80")));
+    try (var context = new SpringApplicationBuilder(Application.class).environment(environment)
+        .initializers(starting -> starting.getBeanFactory().registerSingleton("dataSource", pool))
+        .properties("spring.main.banner-mode=off").run()) {
+      assertTrue(context.isRunning());
+    }
   }
 
   @Test
