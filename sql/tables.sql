@@ -1163,7 +1163,7 @@ create table rdq.key_end (
   -- never run at once.
   at timestamptz not null,
   id uuid not null default gen_random_uuid(),
-  -- The first eight bytes.
+  -- Eight bytes of the key's hash, and eight of the handler's. A row of 0.8.0 lacks those, and counts for all handlers.
   key_hash bytea not null,
   -- That of the task.
   created_at timestamptz not null,

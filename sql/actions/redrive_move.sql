@@ -29,8 +29,8 @@
 --   no_span        it was submitted after its own deadline, and give_up_at is null
 --   withdrawn      it was withdrawn after overrules_until
 --   out_of_order   its strict lane has not stopped at it, so later tasks may have run; unless out_of_order is true
---   key_held       a task that can still run has its dedupe key, or an older letter gets it in this call. A letter that
---                  its strict lane waits for is moved all the same, because the holder may be waiting behind it
+--   key_held       a holder of its dedupe key, or an older letter in this call, does its work (dedupe.sql). A letter
+--                  that its strict lane waits for is moved all the same, because the holder may be waiting behind it
 create or replace function rdq._redrive_letters(
   task_ids uuid[],
   run_ats timestamptz[],
@@ -149,7 +149,7 @@ begin
     where (ticket.task_id in (select unnest(keyed_ids) except select unnest(without_span))) is true;
     misordered := array(select unnest(misordered) except select unnest(withdrawn));
     key_held := rdq._duplicates(
-      array(select unnest(keyed_ids) except select unnest(without_span || misordered || withdrawn)), to_queue
+      array(select unnest(keyed_ids) except select unnest(without_span || misordered || withdrawn)), to_queue, to_handler
     );
     -- Where the redrive overrules a withdrawal, confine that withdrawal to the life that has ended. Otherwise it would
     -- cancel the task again in its new life.

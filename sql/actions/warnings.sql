@@ -54,7 +54,9 @@ begin
         least(stride * count(*) filter (where t.span > interval '0' and t.span < short), run.matched) as short_span,
         least(stride * count(*) filter (
           where t.dedupe_key is not null and (d.blocks and d.queue = coalesce(run.to_queue, d.queue)) is not true
-            and rdq._is_left_to_holder(d.task_id, coalesce(run.to_queue, d.queue), rdq._key_hash(t.dedupe_key))
+            and rdq._stand_in_for(
+              d.task_id, coalesce(run.to_queue, d.queue), rdq._key_hash(t.dedupe_key), run.to_handler
+            ) is not null
         ), run.matched) as key_held,
         least(stride * count(*) filter (where t.withdrawn_at > rdq._overrules_until(run)), run.matched) as withdrawn,
         least(stride * count(*) filter (where t.withdrawn_at <= rdq._overrules_until(run)), run.matched) as overruled

@@ -295,14 +295,7 @@ begin
     join unnest(inserted_items) inserted (ordinality) on inserted.ordinality = item.ordinality
   ));
 
-  -- 2. Release the keys of tasks that somebody has deleted by hand, or the next round would join them again.
-  perform rdq._free_keys(array(
-    select answer.id
-    from unnest(answer_ids) answer (id)
-    where (select task.id from rdq.task where task.id = answer.id) is null
-  ));
-
-  -- 3. Compare each task with the stored one, and see whether its answer still exists. One statement does both, so that
+  -- 2. Compare each task with the stored one, and see whether its answer still exists. One statement does both, so that
   -- a task that counts as known is the very one that was compared.
   for checked in
     select

@@ -1,5 +1,8 @@
 -- Dedupe: which live tasks of a queue hold a key. rdq's own work never competes for a key, and a submit never ends a task.
 --
+-- All tasks of a key exclude each other, and are withdrawn together. But one does the work of another only if it has the
+-- same handler, and was not submitted for a later time: see _can_stand_in().
+--
 -- An insert into a unique index cannot skip a lock. So a redrive decides by a plain read, and then writes a row that nobody else
 -- can want. A race may therefore leave a key with several holders, which claims keep apart (mutual_exclusion.sql). In rdq.dedupe, each has
 -- the 32 bytes of the key's hash, and then:
@@ -9,7 +12,7 @@
 --   32 bytes   a submit under "waiting", for which 0.4.0 wrote 20 or none
 --
 -- A join leaves no trace, so a task may have been given new work at any time until it died. Its letter is therefore superseded
--- only by a newer task that started after that death. So the newest task of a key is never superseded.
+-- only by a newer task that started after that death. So the newest task of a key and handler is never superseded.
 
 -- Returns the hash of a dedupe key.
 create or replace function rdq._key_hash(dedupe_key text) returns bytea
@@ -52,6 +55,25 @@ as $$
   where d.queue = _holders.queue collate "C" and d.key_hash between _holders.key_hash and rdq._past(_holders.key_hash)
 $$;
 
+-- Tells whether a holder of a key can do the work of a task with this handler and start. A backoff or a snooze does
+-- not count as a later start, or an outage would end all deduplication. Returns a row if so.
+create or replace function rdq._can_stand_in(holder uuid, handler text, start_at timestamptz) returns setof boolean
+language sql stable
+-- Inlined. Reads task_pkey, and due_pkey only for a task that an operator may have brought forward.
+as $$
+  select true
+  from (select t.handler, t.run_at from rdq.task t where t.id = holder limit 1) t
+  where t.handler = _can_stand_in.handler collate "C" and case
+    when t.run_at > start_at then (select d.due_at > start_at from rdq.due d where d.task_id = holder) is not true
+    else true
+  end
+$$;
+
+-- Returns the key_end.key_hash of a task.
+create or replace function rdq._end_hash(key_hash bytea, handler text) returns bytea
+language sql stable
+return substr(key_hash, 1, 8) || substr(rdq._key_hash(handler), 1, 8);
+
 -- Makes stored tasks holders of their dedupe keys, beside any others.
 create or replace function rdq._give_keys(task_ids uuid[]) returns void
 language plpgsql
@@ -93,9 +115,9 @@ begin
   select array_agg(f.holder) into ended from freed f where (select true from rdq._recover_setting(f.queue));
   if ended is not null then
     insert into rdq.key_end (queue, at, key_hash, created_at)
-    select e.queue, s.at, substr(e.key_hash, 1, 8), t.created_at
+    select e.queue, s.at, rdq._end_hash(e.key_hash, t.handler), t.created_at
     from unnest(ended) e
-    cross join lateral (select t.created_at from rdq.task t where t.id = e.task_id limit 1) t
+    cross join lateral (select t.handler, t.created_at from rdq.task t where t.id = e.task_id limit 1) t
     cross join lateral rdq._last_start(e.task_id, t.created_at) s (at);
     perform rdq._drop_superseded_events(ended);
   end if;
@@ -142,7 +164,8 @@ create or replace function rdq._may_supersede(dead_reason text) returns boolean
 language sql immutable
 return dead_reason not in ('CANCELLED', 'DEADLINE', 'UNROUTABLE', 'BEHIND');
 
--- Tells whether a newer task of the same key has started after the death of a letter, and has ended, in a queue that recovers.
+-- Tells whether a newer task of the same key and handler has started after the death of a letter, and has ended, in a
+-- queue that recovers.
 create or replace function rdq._is_superseded(task_id uuid) returns boolean
 language plpgsql stable
 -- Runs with the settings of its callers. Reads key_end_by_key.
@@ -150,8 +173,13 @@ as $$
 begin
   return exists (
     select
-    from (select t.id, t.queue, t.dedupe_key, t.created_at from rdq.task t where t.id = task_id limit 1) t
-    join rdq.key_end e on e.key_hash = substr(rdq._key_hash(t.dedupe_key), 1, 8) and e.created_at > t.created_at
+    from (
+      select t.id, t.queue, t.created_at, rdq._end_hash(rdq._key_hash(t.dedupe_key), t.handler) as hash
+      from rdq.task t
+      where t.id = task_id
+      limit 1
+    ) t
+    join rdq.key_end e on e.key_hash = any (array[t.hash, substr(t.hash, 1, 8)]) and e.created_at > t.created_at
     where (e.queue = t.queue and e.at > rdq._died_at(t.id)) is true
   );
 end
@@ -174,19 +202,23 @@ $$;
 
 -- Returns those tasks that must not become live, because a holder of their key, or an earlier one among them, does their work.
 -- A letter that its strict lane waits for is never among them: the holder may be waiting behind it.
-create or replace function rdq._duplicates(task_ids uuid[], to_queue text default null) returns uuid[]
+create or replace function rdq._duplicates(task_ids uuid[], to_queue text default null, to_handler text default null)
+returns uuid[]
 language plpgsql
 set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
 as $$
+declare
+  moment constant timestamptz := clock_timestamp();
 begin
   return array(
     select k.id
     from (
       select t.id, t.dedupe_key, t.queue, row_number() over line > 1 and t.is_withdrawn
-        or count(*) filter (where not t.misses_changes) over line > 0 as is_left_to_earlier
+        or min(t.start_at) filter (where not t.misses_changes) over line <= t.start_at as is_left_to_earlier
       from (
         select t.id, t.dedupe_key, q.queue, coalesce(t.seq, rdq._seq_at(t.created_at)) as seq,
+          coalesce(to_handler collate "C", t.handler) as handler, greatest(t.run_at, moment) as start_at,
           exists (select from rdq.withdrawal)
             and rdq._is_withdrawn(t.id, (select x.life from rdq.dead x where x.task_id = t.id)) as is_withdrawn,
           exists (select from rdq.saved_value) and rdq._misses_changes(t.id, q.queue) as misses_changes
@@ -196,35 +228,45 @@ begin
         offset 0
       ) t
       window line as (
-        partition by t.queue, t.dedupe_key
+        partition by t.queue, t.dedupe_key, t.handler
         -- A withdrawn letter does not do the work of its replacement.
         order by t.is_withdrawn, t.seq, t.id
         rows between unbounded preceding and 1 preceding
       )
     ) k
     where case when (select x.blocks and x.queue = k.queue from rdq.dead x where x.task_id = k.id) is not true then
-      k.is_left_to_earlier or rdq._is_left_to_holder(k.id, k.queue, rdq._key_hash(k.dedupe_key))
+      k.is_left_to_earlier
+        or rdq._stand_in_for(k.id, k.queue, rdq._key_hash(k.dedupe_key), to_handler) is not null
     end
   );
 end
 $$;
 
--- Tells whether a holder of a letter's key does its work. A newer one with a checkpoint counts too, because an older
--- payload must not undo it.
-create or replace function rdq._is_left_to_holder(letter_id uuid, queue text, key_hash bytea) returns boolean
+-- Returns a holder of a letter's key in this queue that does its work, or null. A newer one with a checkpoint counts
+-- too, because an older payload must not undo it.
+create or replace function rdq._stand_in_for(letter_id uuid, queue text, key_hash bytea, to_handler text default null)
+returns uuid
 language plpgsql stable
 set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
 as $$
+declare
+  letter record;
 begin
-  return exists (
-    select from rdq._holders(queue, key_hash) h
+  select coalesce(to_handler, t.handler) as handler, greatest(t.run_at, clock_timestamp()) as start_at, t.created_at
+  into letter
+  from rdq.task t
+  where t.id = letter_id;
+  return (
+    select h.task_id
+    from rdq._holders(queue, key_hash) h
+    cross join lateral rdq._can_stand_in(h.task_id, letter.handler, letter.start_at)
     where rdq._takes_work(h.task_id) and not rdq._is_withdrawn(h.task_id, (select d.life from rdq.due d where d.task_id = h.task_id))
       and case when exists (select from rdq.saved_value) and rdq._misses_changes(h.task_id, h.queue)
-        then (select t.created_at from rdq.task t where t.id = h.task_id)
-          > (select t.created_at from rdq.task t where t.id = letter_id)
+        then (select t.created_at from rdq.task t where t.id = h.task_id) > letter.created_at
         else true
       end
+    limit 1
   );
 end
 $$;

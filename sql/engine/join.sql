@@ -1,4 +1,5 @@
--- Join: a submit whose dedupe key is held returns the holder, and that task does the work of both.
+-- Join: a submit whose dedupe key is held returns the holder, and that task does the work of both. A holder that cannot
+-- do so, because it has another handler or starts too late, is passed over (dedupe.sql).
 --
 -- So the holder must not start before the joiner has committed, or it would miss what the joiner has written. The joiner
 -- locks the holder's ticket "for key share". Claims skip a locked ticket, and any number of joiners share the lock.
@@ -24,15 +25,20 @@ declare
   known constant uuid[] := case when is_serializable then rdq._probe_ids(tasks) end;
   only_waiting constant boolean := rdq._dedupes_waiting(array[tasks[1].queue]) <> '{}';
   keyed record;
+  moment constant timestamptz := clock_timestamp();
   holder uuid;
+  -- The latest task of this call that has joined or taken a key, and its holder. That may have no ticket yet.
   last_hash bytea;
+  last_handler text collate "C";
+  last_start_at timestamptz;
+  last_holder uuid;
 begin
   perform set_config('rdq.has_submitted_keys', 'on', true);  -- for _admit_batch()
   ids := array(select t.id from unnest(tasks) t);
   -- In the order of the hashes, so that two bulk submits with the same keys wait for each other and do not deadlock.
   for keyed in
     select
-      t.id, t.queue, h.key_hash, t.ordinality,
+      t.id, t.queue, h.key_hash, t.handler, greatest(t.run_at, moment) as start_at, t.ordinality,
       t.error is not null and (select f.error_class from rdq._read_failure(t.error, t.queue) f) = 'PERMANENT' as dies_at_once
     from unnest(errors, tasks) with ordinality as t (error)
     cross join lateral (select rdq._key_hash(t.dedupe_key) as key_hash) h
@@ -41,24 +47,34 @@ begin
       -- A join would drop the failure, and nobody would learn that the work may have been done.
       and (t.error is null or not rdq._awaits_a_person(t.error, t.queue, t.handler, t.max_attempts))
       and t.error ->> 'type' is distinct from rdq._cancelled_call_type()
-    order by h.key_hash, t.ordinality
+    order by h.key_hash, t.handler, t.ordinality
   loop
-    -- A key that comes again has the same holder, which may have no ticket yet.
-    if holder is null or keyed.key_hash <> last_hash then
-      holder := rdq._join(keyed.queue, keyed.key_hash, case when not keyed.dies_at_once then keyed.id end, only_waiting);
-      if holder is null and not keyed.dies_at_once then
-        holder := keyed.id;
-        taken_keys := taken_keys || holder;
-      end if;
+    if keyed.key_hash = last_hash and keyed.handler = last_handler and keyed.start_at >= last_start_at then
+      ids[keyed.ordinality] := last_holder;
+      continue;
     end if;
+    holder := rdq._join_or_take(
+      keyed.queue, keyed.key_hash, keyed.handler, keyed.start_at,
+      taker => case when not keyed.dies_at_once then keyed.id end, only_waiting => only_waiting
+    );
+    if holder is null then
+      continue when keyed.dies_at_once;
+      holder := keyed.id;
+      taken_keys := taken_keys || holder;
+    end if;
+    ids[keyed.ordinality] := holder;
     last_hash := keyed.key_hash;
-    ids[keyed.ordinality] := coalesce(holder, keyed.id);
+    last_handler := keyed.handler;
+    last_start_at := keyed.start_at;
+    last_holder := holder;
   end loop;
 end
 $$;
 
 -- Joins a holder of a key, and returns its id. Otherwise makes taker a holder, unless that is null, and returns null.
-create or replace function rdq._join(queue text, key_hash bytea, taker uuid, only_waiting boolean) returns uuid
+create or replace function rdq._join_or_take(
+  queue text, key_hash bytea, handler text, start_at timestamptz, taker uuid, only_waiting boolean
+) returns uuid
 language plpgsql
 set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
@@ -75,7 +91,7 @@ begin
     if not rdq._is_serializable() or rdq._probe_key(queue, key_hash) or rdq._holder_with_suffix(key_hash) is not null then
       holders := array(select h.task_id from rdq._holders(queue, key_hash) h order by h.key_hash limit reach);
       if holders <> '{}' then
-        holder := rdq._join_one(holders, only_waiting);
+        holder := rdq._join_any(holders, handler, start_at, only_waiting);
         exit when holder is not null;
         if cardinality(holders) = reach then
           reach := 8 * reach;
@@ -101,9 +117,10 @@ end
 $$;
 
 -- Joins one of the holders of a key, and returns its id; null if none will do.
-create or replace function rdq._join_one(holders uuid[], only_waiting boolean) returns uuid
+create or replace function rdq._join_any(holders uuid[], handler text, start_at timestamptz, only_waiting boolean)
+returns uuid
 language plpgsql
--- Runs with the settings of _join().
+-- Runs with the settings of _join_or_take().
 as $$
 declare
   -- A savepoint takes a transaction number. Only an old snapshot, or the claim of another holder, makes a lock fail or wait.
@@ -120,6 +137,7 @@ begin
       else d.due_at is not null
     end as may_be_held, (select true from rdq._withdrawal_marks(h.id) limit 1) as may_be_withdrawn
     from unnest(holders) h (id)
+    cross join lateral rdq._can_stand_in(h.id, handler, start_at)
     left join lateral (select d as ticket, d.due_at, d.seq, d.give_up_at, d.life, d.xmax from rdq.due d where d.task_id = h.id limit 1) d on true
     where (d.give_up_at <= clock_timestamp()) is not true
     -- The one that starts first; but of several that are due, the last, so that the others can start.
@@ -154,7 +172,7 @@ $$;
 -- does so where one more call is harmless: under "waiting", and in a queue that recovers.
 create or replace function rdq._refuses_joins(holder uuid, only_waiting boolean) returns boolean
 language plpgsql stable
--- Runs with the settings of _join().
+-- Runs with the settings of _join_or_take().
 as $$
 begin
   -- A strict lane waits for its letter again after a revert, so a new task would get no further than work that has joined.
@@ -173,7 +191,7 @@ $$;
 -- because a whole attempt may pass between two.
 create or replace function rdq._hold_back(holder uuid, by_ticket boolean, in_savepoint boolean) returns boolean
 language plpgsql
--- Runs with the settings of _join().
+-- Runs with the settings of _join_or_take().
 as $$
 begin
   if in_savepoint then
@@ -334,7 +352,7 @@ $$;
 -- Returns a holder of a key, in any queue, that _probe_key() would miss.
 create or replace function rdq._holder_with_suffix(hash bytea) returns uuid
 language plpgsql stable
--- Runs with the settings of _join().
+-- Runs with the settings of _join_or_take().
 as $$
 begin
   -- Reads dedupe_with_suffix. Asking for task_id rules out a scan of the whole primary key, to which every submit writes.

@@ -142,7 +142,7 @@ as $$
 begin
   return exists (
     select from rdq._extra(task_id, life) x where (x.letter).task_id is not null and (x.letter).blocks is not true
-  ) and (rdq._is_left_to_holder(task_id, queue, key_hash) or rdq._is_superseded(task_id));
+  ) and (rdq._stand_in_for(task_id, queue, key_hash) is not null or rdq._is_superseded(task_id));
 end
 $$;
 

@@ -171,11 +171,11 @@ comment on function rdq.hand_over(
 - `new`: this call has stored the task. Of concurrent calls with one id, or one new dedupe key where `dedupe_while` is
   `live`, exactly one is told so.
 - `known`: a task with this `task_id` was submitted before, and nothing has changed
-- `joined`: a live task has this `dedupe_key`; the id is that of this task, and nothing has changed
+- `joined`: a task with this `dedupe_key` and handler does the work; the id is that of this task, and nothing has changed
 - `running`: only if `error` has `"unless_running": true`, as that of a guard does. The handler is a callback, and a
   task of it with this `task_id`, payload or `dedupe_key` is running. The id is null, and nothing has changed. The
   caller may be the receiver of that very callback, so it must fail. A child process of a worker gives `"anywhere"` for
-  `true`, and then any handler counts.
+  `true`, and then any handler counts. The `dedupe_key` also counts for a guard that runs in the same handler.
 
 Errors: as for `rdq.submit`.';
 
@@ -210,9 +210,9 @@ A task may run more than once, so its handler must be idempotent.
 - `run_at`: the earliest start; a time in the past means now
 - `give_up_at`: the deadline; by default the queue''s `give_up_after`, counted from the earliest start
 - `max_attempts`: the budget of this task; by default the queue''s
-- `dedupe_key`: while a live task of the queue has the same key, its id is returned and nothing is submitted. If that
-  task waits, it starts only after your transaction. If it runs, and the queue''s `dedupe_while` is `waiting`, the
-  submit stores another task, which runs afterwards. A race with a cancel or a redrive may store one too
+- `dedupe_key`: if a task of the queue with the same key and handler waits, and was not submitted for a later time, its
+  id is returned and nothing is submitted. It starts only after your transaction. A task that runs is joined only if the
+  queue''s `dedupe_while` is `live`. Concurrent submits may each store a task, and these run one at a time
 - `handler_version`: the version of the handler that the task was made for
 - `error`: the failure that made you submit this work, as `{"type", "message", "stack", "class", "at", "detail",
   "retry_after"}`. It becomes attempt 1, and does not use up the budget unless the task''s or its handler''s own
@@ -343,27 +343,32 @@ as $$
 $$;
 
 -- Tells whether a running task of the same handler has this id, this dedupe key, or this payload and any given lane.
--- Unless anywhere is true, only a handler that is a callback counts.
+-- Unless anywhere is true, only a handler that is a callback counts. The key also counts if the guard runs in that very
+-- handler, as its header tells: a worker does not know the key of its task.
 create or replace function rdq._is_work_running(work rdq._submission, anywhere boolean) returns boolean
 language plpgsql
 -- Runs with the settings of hand_over().
 as $$
+declare
+  compares_all constant boolean := anywhere or exists (
+    select from rdq.endpoint
+    where endpoint.queue = work.queue collate "C" and endpoint.handler = work.handler collate "C"
+  );
+  is_in_handler constant boolean :=
+    split_part(work.headers ->> 'rdq-handed-by', ' ', -1) = concat(work.queue, '/', work.handler) collate "C";
 begin
   -- Reads the leases of the queue from the low water on, and probes task_pkey for each. A wrong mark can hide only an
   -- expired lease, which a reclaim may end at any moment anyway.
-  return (
-    anywhere or exists (
-      select from rdq.endpoint
-      where endpoint.queue = work.queue collate "C" and endpoint.handler = work.handler collate "C"
-    )
-  ) and exists (
+  return (compares_all or is_in_handler and work.dedupe_key is not null) is true and exists (
     select
     from rdq.lease
     cross join lateral (select task.* from rdq.task where task.id = lease.task_id limit 1) running
     where lease.queue = work.queue collate "C" and running.handler = work.handler collate "C" and (
-      running.id = work.id
-      or running.dedupe_key = work.dedupe_key collate "C"
-      or (running.payload = work.payload and (work.lane is null or running.lane = work.lane collate "C"))
+      running.dedupe_key = work.dedupe_key collate "C"
+      or compares_all and (
+        running.id = work.id
+        or running.payload = work.payload and (work.lane is null or running.lane = work.lane collate "C")
+      )
     ) and lease.expires_at >= (select least(w.expires_from, rdq._now()) from rdq._low_water_marks(array[work.queue]) w)
   );
 end

@@ -23,14 +23,16 @@ begin
     from rdq.incident i join rdq.task t on t.id = i.task_id where i.queue = name
     on conflict do nothing;
     insert into rdq.key_end (queue, at, key_hash, created_at)
-    -- For each dedupe key that has several ended tasks, record the newest, so that recovery does not resend older ones.
-    select name, (array_agg(s.at order by t.created_at desc))[1], substr(rdq._key_hash(t.dedupe_key), 1, 8), max(t.created_at)
+    -- Record the newest of several ended tasks of a key and handler, so that recovery does not resend older ones.
+    select
+      name, (array_agg(s.at order by t.created_at desc))[1], rdq._end_hash(rdq._key_hash(t.dedupe_key), t.handler),
+      max(t.created_at)
     from rdq.task t
     cross join lateral rdq._last_start(t.id, t.created_at) s (at)
     where t.queue = name and t.dedupe_key is not null and not exists (select from rdq.dedupe k where k.task_id = t.id)
       and not exists (select from rdq.dead d where d.task_id = t.id and not rdq._may_supersede(d.reason))
       and exists (select from rdq.recoverable m where m.queue = name and (select k.dedupe_key > '' from rdq.task k where k.id = m.task_id))
-    group by t.dedupe_key
+    group by t.dedupe_key, t.handler
     having count(*) > 1;
     with
       member as (delete from rdq.recoverable m where m.queue = name returning m.*),

@@ -56,7 +56,7 @@ begin
     death := death || jsonb_build_object('head_task_id', head);
   end if;
   if task.dedupe_key is not null and rdq._duplicates(array[task.id]) <> '{}' then
-    select h.task_id into holder from rdq._holders(task.queue, rdq._key_hash(task.dedupe_key)) h limit 1;
+    holder := rdq._stand_in_for(task.id, task.queue, rdq._key_hash(task.dedupe_key));
   end if;
   return query
   with prospect as materialized (

@@ -14,9 +14,9 @@ from (
       load_checkpoint may_resend redelivery result save_checkpoint save_result session_has_ended submit_row
       wake_workers _advanced_at _asked_until _budget _chosen_queues _dedupes_waiting _document _documents _duplicates
       _end_keys _forget_slots _forgiven _frames_by_key _free_keys _give_keys _handler_policy _has_checkpoint
-      _has_doubted_checkpoint _has_pending _has_policies _insert_new _is_left_to_holder _is_out_of_order _join
+      _has_doubted_checkpoint _has_pending _has_policies _insert_new _is_out_of_order _join_or_take
       _move_to_front _progress_mark _replace_cancelled_calls _retry_fingerprint _schedule _spared_redrives _stack
-      _status_for_worker _store_stack _task_policy _withdrawn_at _written_in_future
+      _stand_in_for _status_for_worker _store_stack _task_policy _withdrawn_at _written_in_future
     '),
     ('probe', '
       cause_advice cause_notes cause_standing code_versions correct_times envelope group_warnings

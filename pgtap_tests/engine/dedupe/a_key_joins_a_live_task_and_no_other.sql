@@ -4,7 +4,7 @@ begin;
 \ir ../../helpers/time.psql
 select plan(30);
 
-select rdq.create_queue('q', '{"ladder": ["1 hour"], "jitter": 0, "vanish_limit": 1}');
+select rdq.create_queue('q', '{"ladder": ["1 hour"], "jitter": 0, "vanish_limit": 1, "dedupe_while": "live"}');
 
 -- The answer, in the state that its holder has, and then once more: a new one has the key at once.
 create function pg_temp.joins(key text, holder uuid, state text) returns setof text

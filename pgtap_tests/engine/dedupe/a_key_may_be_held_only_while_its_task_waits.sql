@@ -12,10 +12,11 @@ begin
 end
 $$;
 
-select is(settings ->> 'dedupe_while', 'live', 'by default a key is held while its task is live') from rdq.queue_settings where queue = 'q';
-select rdq.alter_queue('q', '{"dedupe_while": "waiting"}') from generate_series(1, 2);
-select is(array_agg(concat(before ->> 'dedupe_while', ' ', after ->> 'dedupe_while')), '{live waiting}', 'the audit has the change once')
+select is(settings ->> 'dedupe_while', 'waiting', 'by default a key is held while its task waits') from rdq.queue_settings where queue = 'q';
+select rdq.alter_queue('q', '{"dedupe_while": "live"}') from generate_series(1, 2);
+select is(array_agg(concat(before ->> 'dedupe_while', ' ', after ->> 'dedupe_while')), '{waiting live}', 'the audit has the change once')
 from rdq.audit where action = 'alter_queue';
+select rdq.alter_queue('q', '{"dedupe_while": null}');
 select rdq._adopt('queue', 'copy', null, settings || '{"queue": "copy"}') from rdq.queue_settings where queue = 'q';
 select is(settings ->> 'dedupe_while', 'waiting', 'a new node of a cluster gets it') from rdq.queue_settings where queue = 'copy';
 

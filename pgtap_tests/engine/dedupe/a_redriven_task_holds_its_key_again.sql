@@ -2,7 +2,7 @@ begin;
 \ir ../../helpers/common.psql
 select plan(5);
 
-select rdq.create_queue('q');
+select rdq.create_queue('q', '{"dedupe_while": "live"}');
 select rdq.submit('q', 'h', 'x', dedupe_key => 'k', error => '{"class": "PERMANENT"}') as id \gset
 
 select rdq.redrive(:'id');

@@ -29,6 +29,7 @@ select is(pg_temp.start(), 'next', 'until that has ended');
 
 select rdq.report(array[l.task_id], array[l.claim_token], array['{"type": "Slow", "still_running": true}'::jsonb]) from rdq.lease l;
 update rdq.due set due_at = now();
+select from rdq.alter_queue('q', '{"dedupe_while": "live"}');
 select is(pg_temp.start(), 'next', 'under "live", a retry does not wait for its own handler that hangs');
 
 select * from finish();

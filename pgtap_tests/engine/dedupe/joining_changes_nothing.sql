@@ -7,7 +7,7 @@ select rdq.submit('q', 'h', 'x', dedupe_key => 'k') as id \gset
 select pg_temp.stored() as before \gset
 
 select is(
-  rdq.submit('q', 'other', 'y', headers => '{"a": "b"}', run_at => '2999-01-01', max_attempts => 1, dedupe_key => 'k',
+  rdq.submit('q', 'h', 'y', headers => '{"a": "b"}', run_at => '2999-01-01', max_attempts => 1, dedupe_key => 'k',
     error => '{"class": "PERMANENT"}', task_id => '01890000-0000-7000-8000-000000000001'),
   :'id', 'whatever else the call says, it joins');
 select is(pg_temp.stored(), :'before', 'and changes nothing');

@@ -10,7 +10,7 @@ delete from rdq.task;
 set local statement_timeout = '2min';
 select rdq.submit('q', 'h', 'y', dedupe_key => 'k') as id \gset
 select isnt(:'id'::uuid, :'removed'::uuid, 'a submit of the key is a new task');
-select is((select task_id from rdq.dedupe), :'id'::uuid, 'which has the key');
+select is(rdq.submit('q', 'h', 'z', dedupe_key => 'k'), :'id'::uuid, 'which has the key');
 
 select * from finish();
 rollback;
