@@ -38,10 +38,11 @@ class FailedAttempt(Failure, kw_only=True):
 
 
 class Release(Completion):
-    """The parameters of `rdq.release`."""
+    """The parameters of `rdq.release`. Set `has_begun` if the handler had started."""
 
     reason: str | None = None
     delay: Seconds | None = None
+    has_begun: bool = False
 
 
 class Snooze(Completion):
@@ -98,7 +99,7 @@ async def release(call: Call, task_id: UUID, body: Release) -> Reported:
     If the claim has ended already, the answer is a 409 with the present `task_status`.
     """
     held = Held(task_id, body.claim_token)
-    return unless_stale(await reports.release(call, held, body.reason, body.delay))
+    return unless_stale(await reports.release(call, held, body.reason, body.delay, body.has_begun))
 
 
 @route("POST", "/tasks/{task_id}/snooze", {200: Reported}, errors=[409])

@@ -124,12 +124,12 @@ async def report(client: Client, reports: Sequence[Report]) -> list[Reported]:
     return ended(client, reports, await client.rows(statements.query("report", **columns(reports))))
 
 
-async def release(client: Client, held: Held, reason: str | None, delay: float | None) -> Reported:
+async def release(
+    client: Client, held: Held, reason: str | None, delay: float | None, has_begun: bool
+) -> Reported:
     """Hand a task back without a result."""
-    released, [row] = await client.run(
-        statements.call("release", **_pairs([held]), reason=reason, delay=interval(delay)),
-        _status(held),
-    )
+    given = _pairs([held]) | {"reason": reason, "delay": interval(delay), "has_begun": has_begun}
+    released, [row] = await client.run(statements.call("release", **given), _status(held))
     return ended(client, [held], [row | {"stale": not released}])[0]
 
 

@@ -27,6 +27,7 @@ class _Reports(Input):
 class _Release(Held):
     delay: Seconds | None = None
     reason: Text | None = None
+    has_begun: bool = False
 
 
 class _Snooze(Held):
@@ -68,7 +69,8 @@ async def _report(call: Call, request: Any) -> object:
 
 async def _release(call: Call, request: Any) -> object:
     given = checked(_Release, await flat(request))
-    return unless_stale(await reports.release(call, given, given.reason, given.delay))
+    released = await reports.release(call, given, given.reason, given.delay, given.has_begun)
+    return unless_stale(released)
 
 
 async def _snooze(call: Call, request: Any) -> object:

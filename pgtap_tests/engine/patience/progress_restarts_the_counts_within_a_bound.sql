@@ -47,7 +47,7 @@ select is(
 );
 select is(pg_temp.to_the_end(:'id', 'timeout', true), 'AMBIGUOUS after 3', 'a lowered ambiguous_attempts does not restart');
 select from rdq.alter_queue('q', '{"ambiguous_attempts": 1}');
-select is(pg_temp.to_the_end(pg_temp.new_task(), 'crash', true), 'VANISHED after 3', 'with 1, crashes do not either');
+select is(pg_temp.to_the_end(pg_temp.new_task(), 'crash', true), 'VANISHED after 1', 'with 1, no crash is forgiven');
 select pg_temp.new_task() as id \gset
 select from generate_series(1, 3), pg_temp.attempt(:'id', 'snooze' || left(generate_series::text, 0));
 select is((select detail -> 'snooze' -> 'left' from rdq.why(:'id') where detail ? 'snooze'), '997', 'snoozes count');

@@ -44,6 +44,8 @@ class Policy:
     backoff_factor: float = 2
     backoff_cap: float = 3600
     ladder: list[float] | None = None
+    has_one_attempt: bool = False
+    """Whether the task or its handler has a max_attempts of 1, and not only its queue."""
 
     def delay(self, step: int) -> float:
         if self.ladder:
@@ -54,6 +56,10 @@ class Policy:
     def is_wary(self) -> bool:
         """Whether somebody has asked for fewer repeats of doubtful calls than usual."""
         return self.ambiguous_attempts < DEFAULT.ambiguous_attempts
+
+    @property
+    def runs_once(self) -> bool:
+        return self.ambiguous_attempts == 1 or self.has_one_attempt
 
     @property
     def lets_wait(self) -> bool:
@@ -91,7 +97,7 @@ def policy_of(queue: Settings, code: Settings, setting: Settings, task: Settings
         for key, value in needed.items()
         if getattr(shared, key) == getattr(DEFAULT, key)
     }
-    return replace(shared, **(raised | given))
+    return replace(shared, **(raised | given), has_one_attempt=given.get("max_attempts") == 1)
 
 
 class Life:
@@ -130,17 +136,19 @@ class Life:
         return self.policy.lets_wait and is_fresh and attempts_left >= 3
 
     def begin_with(self, failure: End) -> None:
-        """Take a failure that comes with the submit. It is a step of the backoff, and no more."""
+        """Take a failure that comes with the submit. It counts only against one attempt."""
         self.submitted = self.last_failure = failure
         self.wait = self.policy.delay(1)
         if failure == End.PERMANENT:
             self.dead_reason = "PERMANENT"
+        elif self.policy.has_one_attempt and failure not in DOUBTFUL:
+            self.dead_reason = "EXHAUSTED"
         else:
             self.meet_a_claim()
 
     def meet_a_claim(self) -> None:
         """The policy may be newer than the failure that came with the submit."""
-        if self.submitted in DOUBTFUL and self.policy.ambiguous_attempts == 1:
+        if self.submitted in DOUBTFUL and self.policy.runs_once:
             self.dead_reason = "AMBIGUOUS"
 
     def end(self, end: End, has_progress: bool = False) -> None:
@@ -220,4 +228,4 @@ class Life:
             return "AMBIGUOUS"
         if self.attempt_count >= policy.max_attempts:
             return "UNROUTABLE" if end == End.RELEASE else "EXHAUSTED"
-        return None
+        return "VANISHED" if end == End.CRASH and policy.runs_once else None

@@ -1,11 +1,7 @@
-"""A task ends where the model says, rdq has foretold that, and 0.7.0 was never more patient.
+"""A task ends where the model says, rdq has foretold that, and 0.7.0 was never more patient."""
 
-RDQ_TEST_SEEDS says how many seeds each property plays.
-"""
-
-import os
 from collections.abc import Iterable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing
 from dataclasses import asdict, replace
 from itertools import islice, repeat
 
@@ -13,8 +9,9 @@ import pytest
 
 from proof.outages.databases import Databases
 from tests.conftest import Connection
-from tests.sql.patience.draws import Draw, Save, Step, draw, steps
-from tests.sql.patience.model import DOUBTFUL, MAX_SNOOZES, End, Life, Policy
+from tests.sql.patience.draws import VALUES, Draw, Save, Step, draw, steps
+from tests.sql.patience.model import MAX_SNOOZES, End, Life, Policy
+from tests.sql.patience.seeds import seeds, telling
 from tests.sql.patience.stage import FAILURES, Stage
 
 pytestmark = pytest.mark.slow
@@ -22,42 +19,15 @@ pytestmark = pytest.mark.slow
 RELEASE_0_7_0 = "75b5c95c"
 """The last release in which neither progress nor a busy service earns an attempt."""
 HANDLERS = 7
+SETTINGS = {*VALUES, "max_releases"}
 RECOVERED_CALLS = 10
 """Recovery goes on for days, so its stories are cut off."""
-
-
-def seeds(quick: int, thorough: int) -> pytest.MarkDecorator:
-    quick = int(os.environ.get("RDQ_TEST_SEEDS", quick))
-    more = [pytest.mark.thorough(reason="repeats: more examples"), pytest.mark.timeout(1800)]
-    return pytest.mark.parametrize(
-        "seeds",
-        [
-            pytest.param(range(quick), id="quick"),
-            pytest.param(range(quick, quick + thorough), id="more", marks=more),
-        ],
-    )
-
-
-@pytest.fixture(scope="module")
-def db(server_dsn: str) -> Iterator[Connection]:
-    with closing(Databases(server_dsn)) as databases, databases.empty() as session:
-        yield session
 
 
 @pytest.fixture(scope="module")
 def old_db(server_dsn: str) -> Iterator[Connection]:
     with closing(Databases(server_dsn, RELEASE_0_7_0)) as databases, databases.empty() as session:
         yield session
-
-
-@contextmanager
-def telling(*story: object) -> Iterator[None]:
-    """Add to a failure what led to it."""
-    try:
-        yield
-    except Exception as error:
-        error.add_note("\n".join(map(str, story)))
-        raise
 
 
 def check(stage: Stage, life: Life) -> None:
@@ -264,43 +234,11 @@ def test_no_task_dies_after_fewer_attempts_than_in_0_7_0(
 ) -> None:
     for seed in seeds:
         drawn = replace(draw(seed), code={}, setting={})
+        if drawn.policy.runs_once:  # test_once.py has these
+            continue
         before = Stage(old_db, drawn).play(steps(seed))
         with telling(f"seed {seed}", drawn, before):
             assert Stage(db, drawn).play(before) == before
-
-
-def repeated_doubts(drawn: Draw, calls: list[Step]) -> set[int]:
-    """Return the numbers of the calls that came after one which may have had its effect."""
-    ends = [drawn.submitted, *(call.end for call in calls)]
-    return {n for n in range(1, len(ends)) if any(end in DOUBTFUL for end in ends[:n])}
-
-
-@pytest.mark.parametrize("recover", [False, True])
-@seeds(quick=12, thorough=200)
-def test_where_ambiguous_attempts_is_1_no_doubtful_call_is_repeated_that_0_7_0_would_not_repeat(
-    db: Connection, old_db: Connection, seeds: range, recover: bool
-) -> None:
-    def calls(db: Connection, drawn: Draw, seed: int) -> list[Step]:
-        stage = Stage(db, drawn, recover=recover)
-        # Progress is what could earn a repeat, so two of three handlers always make some.
-        script = (replace(step, save=Save.NEW) if seed % 3 else step for step in steps(seed))
-        if recover:
-            return stage.play_with_recovery(islice(script, RECOVERED_CALLS))
-        return stage.play(script)
-
-    once = {"ambiguous_attempts": 1}
-    for seed in seeds:
-        plain = replace(draw(seed), code={}, setting={}, declares_late=False)
-        old = replace(plain, queue=plain.queue | once)
-        new = [
-            old,
-            replace(old, code={"ambiguous_attempts": 9}),
-            replace(plain, code=once),
-            replace(plain, setting=once),
-        ][seed % 4]
-        before, now = calls(old_db, old, seed), calls(db, new, seed)
-        with telling(f"seed {seed}", new, before, now):
-            assert repeated_doubts(new, now) <= repeated_doubts(old, before)
 
 
 @seeds(quick=8, thorough=200)
@@ -312,7 +250,8 @@ def test_recovery_treats_the_policy_of_a_handler_like_that_of_a_queue(
         # An own value of 1 forbids repeats, and a low one does not cut the extra attempts' crashes.
         if own.policy.max_attempts < max(own.policy.vanish_limit, 2):
             continue
-        shared = Draw(asdict(own.policy), submitted=own.submitted)
+        settings = {key: value for key, value in asdict(own.policy).items() if key in SETTINGS}
+        shared = Draw(settings, submitted=own.submitted)
         script = list(islice(steps(seed), RECOVERED_CALLS))
         stories = []
         for drawn in (own, shared):
