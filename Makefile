@@ -19,6 +19,7 @@
 #   make rabbitmq        RabbitMQ 4 in build/, unless it is on PATH; what needs it does this by itself
 #   make grpcurl         the same for grpcurl
 #   make kubernetes      the same for the API server of Kubernetes, its controllers and kubectl
+#   make nats            builds a current NATS in build/; needs Go
 #   make tables          sql/tables.sql, after a new migration
 #   make proto           compiles proto/ for the server, after a change
 #   make lint            what can be seen without running it; lint-sql and lint-python need only Python
@@ -39,8 +40,9 @@ PYTHONS := 3.14 3.15
 OLDEST := build/pythons/$(firstword $(PYTHONS))
 # What the releases before 0.8.0 run on, in the tests of upgrades. The tests read this line too.
 RELEASES_PYTHON := 3.11
+NATS := v2.15.4
 
-.PHONY: demo demo-server demo-partners demo-brokers demo-console test pgtap test-tools test-extended test-all test-full test-thorough test-minimum test-last-release revision lint lint-python lint-sql lint-go lint-java lint-typescript lock bench chaos etcd docs reference pictures tables rabbitmq grpcurl kubernetes proto clean
+.PHONY: demo demo-server demo-partners demo-brokers demo-console test pgtap test-tools test-extended test-all test-full test-thorough test-minimum test-last-release revision lint lint-python lint-sql lint-go lint-java lint-typescript lock bench chaos etcd docs reference pictures tables rabbitmq grpcurl kubernetes nats proto clean
 
 demo: .venv/demo
 	$(BIN)/python -m tools.demo $(ARGS)
@@ -66,7 +68,7 @@ pgtap: .venv/test
 	@$(BIN)/python -m tools.quick $(ARGS)
 
 test-tools: .venv/contributing $(patsubst %,build/pythons/%/installed,$(RELEASES_PYTHON) $(PYTHONS))
-test-tools: build/confluent/installed rabbitmq grpcurl
+test-tools: build/confluent/installed rabbitmq grpcurl nats
 
 test-extended:
 	$(MAKE) test SUITE=extended
@@ -167,6 +169,11 @@ kubernetes:
 	    echo "This needs Kubernetes and etcd: put them on PATH, or micromamba to install them in build/." >&2; exit 1; }; \
 	  micromamba create --yes --quiet --prefix $(CURDIR)/build/kubernetes --channel conda-forge \
 	    kubernetes-server kubernetes-client etcd; }
+
+# Debian 12 has NATS 2.9, whose streams cannot transform subjects, and conda-forge has none.
+nats:
+	@build/nats/bin/nats-server --version 2>/dev/null | grep -q '$(NATS)$$' || \
+	  CGO_ENABLED=0 GOGC=400 GOBIN=$(CURDIR)/build/nats/bin go install github.com/nats-io/nats-server/v2@$(NATS)
 
 # Not Debian 12's 3.0.2, whose leader overwrites its successor's key in etcd when it thaws.
 build/patroni: | $(BIN)/uv

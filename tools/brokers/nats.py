@@ -11,23 +11,23 @@ from typing import Self
 
 from tools.postgres import ServerError
 
+PROGRAM = Path(__file__).parents[2] / "build" / "nats" / "bin" / "nats-server"
 LONGEST_SECONDS = 120.0
 # The user `limited` may not publish below this subject, nor listen to acknowledgements.
 FORBIDDEN = "forbidden"
+# The account maps MAPPED.A.B to A.B.
+MAPPED = "mapped"
 
 
 class NATS:
     """A server whose data and address last across restarts. Use it in a `with`.
 
-    :raises ServerError: this machine has no nats-server, or it did not start.
+    :raises ServerError: build/ has no nats-server, or it did not start.
     """
 
     def __init__(self) -> None:
-        # Debian puts it where only root looks.
-        program = shutil.which("nats-server") or shutil.which("nats-server", path="/usr/sbin")
-        if program is None:
-            raise ServerError("there is no nats-server on PATH: install the package of that name")
-        self._program = program
+        if not PROGRAM.exists():
+            raise ServerError("there is no nats-server in build/: `make nats` puts one there")
         self.port = -1  # the server chooses
         self.password = secrets.token_hex(12)
 
@@ -64,13 +64,14 @@ class NATS:
             "host": "127.0.0.1",
             "port": self.port,
             "jetstream": {"store_dir": str(self.folder)},
+            "mappings": {f"{MAPPED}.>": ">"},
             "authorization": {"users": users},
         }
         config, log = self.folder / "nats.conf", self.folder / "log"
         config.write_text(json.dumps(settings, indent=1))
         with log.open("w") as output:
             self._server = subprocess.Popen(
-                [self._program, "-c", config],
+                [PROGRAM, "-c", config],
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
