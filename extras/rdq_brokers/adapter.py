@@ -8,7 +8,8 @@ credentials from it, logs it, closes the adapter, and makes a new one after a pa
 then delivers again what was not acknowledged, and the database knows it.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, NamedTuple, Protocol, runtime_checkable
 
@@ -133,7 +134,7 @@ class DoesNotFit(Unroutable):
 
 
 class Rejected(NotSent):
-    """The broker has not taken the message, and may do so later: it is full, or throttles."""
+    """The broker has not taken the message, and may do so later: it is away, full or throttles."""
 
     error_class = "TRANSIENT"
 
@@ -142,6 +143,24 @@ class Unconfirmed(NotSent):
     """The broker may or may not have the message."""
 
     error_class = "AMBIGUOUS"
+
+
+class Misrouted(NotSent):
+    """The broker has put the message where its consumer does not get it.
+
+    Others may have it, so it is not withheld and tried again like one that is `Unroutable`.
+    """
+
+    error_class = "PERMANENT"
+
+
+@contextmanager
+def before_sending() -> Iterator[None]:
+    """For the steps of `send` before the first message leaves. Their failure leaves no doubt."""
+    try:
+        yield
+    except Exception as error:
+        raise Rejected(str(error) or repr(error)) from error
 
 
 @runtime_checkable
@@ -208,7 +227,8 @@ class Adapter(Protocol):
     def send(self, messages: Sequence[Outgoing]) -> list[NotSent | None]:
         """Publish in order, and return for each None if the broker has confirmed it, or why not.
 
-        It sets the `locator` of the confirmed ones. If this raises, all of them are unconfirmed.
+        It sets the `locator` of the confirmed ones. If this raises, all of them are unconfirmed,
+        unless it raises in `before_sending`.
         """
 
     def backlog(self) -> Progress:

@@ -3,6 +3,7 @@
 Any publisher can write these headers, so nothing here raises: what is malformed is unknown.
 """
 
+import math
 import re
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -203,11 +204,14 @@ def _lambda(headers: Headers) -> Failure:
     return Failure(type=f"Lambda {code or 'error'}", message=text(headers.get("ErrorMessage")))
 
 
+def _deaths(headers: Headers) -> list[Headers]:
+    deaths = headers.get("x-death")
+    return [d for d in deaths if isinstance(d, dict)] if isinstance(deaths, list) else []
+
+
 def death_of(headers: Headers) -> Headers:
     """Return the entry of RabbitMQ's x-death that is the failure, with the time of the newest."""
-    deaths = headers.get("x-death")
-    deaths = [d for d in deaths if isinstance(d, dict)] if isinstance(deaths, list) else []
-    if not deaths:
+    if not (deaths := _deaths(headers)):
         return {}
     # The newest comes first. A message also expires in a queue that only delays its retry.
     death = next((d for d in deaths if text(d.get("reason")) != "expired"), deaths[0])
@@ -233,12 +237,14 @@ class Writer:
     :param sign: the headers by which it is known, with spaces between them.
     :param own: the beginnings of its headers. They are not sent back, or they would pile up.
     :param broker: the only broker on which the sign means this writer.
+    :param is_broker: it is the broker itself.
     """
 
     sign: str
     own: tuple[str, ...]
     read: Callable[[Headers], Failure]
     broker: str | None = None
+    is_broker: bool = False
 
 
 _SPRING: Final = (
@@ -250,8 +256,8 @@ _NSERVICEBUS: Final = tuple(
 )
 _SHARE_GROUP: Final = "__dlq.errors.topic"
 STREAMS: Final = "__streams.errors.topic"
-# The first one that has left its sign is believed. RabbitMQ is last, because frameworks delay
-# their retries in queues whose messages expire, and those deaths are not the failure.
+# Unless the broker has made the letter itself, the first one that has left its sign is believed.
+# RabbitMQ is last, because a framework copies the deaths of earlier rounds into its letter.
 WRITERS: Final = (
     Writer("kafka_dlt-original-topic", _SPRING, partial(_spring_kafka, "kafka_dlt-")),
     Writer("kafka_original-topic", _SPRING, partial(_spring_kafka, "kafka_")),
@@ -262,6 +268,8 @@ WRITERS: Final = (
         _SHARE_GROUP,
         ("__dlq.errors.",),
         partial(_kafka, "__dlq.errors.", "", "message", "", "group"),
+        "kafka",
+        is_broker=True,
     ),
     Writer("dead-letter-reason", ("dead-letter-",), partial(_smallrye, "dead-letter-")),
     Writer("delayed-retry-reason", ("delayed-retry-",), partial(_smallrye, "delayed-retry-")),
@@ -283,7 +291,7 @@ WRITERS: Final = (
         _lambda,
         "sqs",
     ),
-    Writer("x-death", ("x-first-death-", "x-last-death-"), _rabbitmq, "rabbitmq"),
+    Writer("x-death", ("x-first-death-", "x-last-death-"), _rabbitmq, "rabbitmq", is_broker=True),
 )
 # The signs of those that copy all headers of a message to its letter. Names that people also choose
 # for letters of their own, such as x-original-topic, promise nothing.
@@ -299,12 +307,16 @@ _OF_RABBITMQ: Final = ("x-death", "x-delivery-count", "x-acquired-count", "CC", 
 
 
 @lru_cache(maxsize=256)
-def _plan(broker: str, names: tuple[str, ...]) -> tuple[Writer | None, tuple[int, ...]]:
+def _plan(
+    broker: str, names: tuple[str, ...], is_recorded: bool
+) -> tuple[Writer | None, tuple[int, ...]]:
     """Return who has written these headers, and the places of those that the message keeps."""
     present = set(names)
     writers = [w for w in WRITERS if present >= {*w.sign.split()} and w.broker in (None, broker)]
-    if broker == "redis":
-        writers = []  # an entry is never rewritten, so its fields are all its own
+    # Kafka's headers are in the order in which they were added.
+    signs = (name for name in reversed(names) if any(name == w.sign for w in writers))
+    if is_recorded or next(signs, None) == _SHARE_GROUP:
+        writers = [writer for writer in writers if writer.is_broker]
     own = tuple(beginning for writer in writers for beginning in writer.own)
     dropped = {MARKER, *(_OF_RABBITMQ if broker == "rabbitmq" else ())}
     kept = tuple(
@@ -320,10 +332,10 @@ def read(broker: str, letter: Letter, headers: Headers) -> tuple[Failure, Messag
     message = letter.message
     names = tuple([name for name, _ in message.headers])
     plan = _plan if len(names) + len("".join(names)) < _CACHED_CHARACTERS else _plan.__wrapped__
-    writer, kept = plan(broker, names)
+    writer, kept = plan(broker, names, letter.is_recorded)
     failure = writer.read(headers) if writer else Failure()
     body = message.body
-    if broker == "sqs" and not writer:
+    if broker == "sqs" and not (writer or letter.is_recorded):
         failure, body = _nservicebus_on_sqs(headers, body)
     if said := letter.failure:
         known = {n: v for n in Failure.__slots__ if (v := getattr(failure, n)) is not None}
@@ -345,12 +357,36 @@ def _nservicebus_on_sqs(headers: Headers, body: bytes | None) -> tuple[Failure, 
     return Failure(), body
 
 
-def may_be_handwritten(broker: str, failure: Failure) -> bool:
+def may_be_handwritten(failure: Failure, headers: Headers) -> bool:
     """Whether the consumer's own code may have written a letter: nobody else names an error.
 
-    On RabbitMQ it may have rejected the message a few times, before it gave up.
+    A share group names none, though it has written the letter.
     """
-    return failure.type is None or (broker, failure.type) == ("rabbitmq", "rejected")
+    return failure.type is None and _SHARE_GROUP not in headers
+
+
+def ends_with_death(
+    headers: Headers, routing_key: str | None, is_consumed: Callable[[str], bool]
+) -> bool:
+    """Whether a letter has come by the newest death of its x-death, and not from a framework.
+
+    Both copy the headers of the other, so the death is believed unless something shows a later
+    failure.
+
+    :param routing_key: the one with which the letter has reached the source.
+    :param is_consumed: whether a queue has consumers, and so does not only delay messages.
+    """
+    if not (deaths := _deaths(headers)):
+        return False
+    newest, keys = deaths[0], deaths[0].get("routing-keys")
+    if text(newest.get("reason")) == "expired" and not is_consumed(text(newest.get("queue")) or ""):
+        return False
+    # Spring's republisher puts this before the key, unless it is given another.
+    is_springs = routing_key == f"error.{text(headers.get('x-original-routingKey')) or ''}"
+    if is_springs and not (isinstance(keys, list) and routing_key in keys):
+        return False
+    died_at = _time(newest.get("time")) or math.inf
+    return not any((read(headers).time or 0) >= died_at for read in (_masstransit, _nservicebus))
 
 
 def keeps_marker(broker: str, letter: Letter, headers: Headers) -> bool:

@@ -88,8 +88,10 @@ class Letter:
     # The headers as formats.py and people read them, if `message.headers` holds encoded values:
     # bytes, str, numbers, datetimes, lists and dicts.
     readable: Mapping[str, Any] | None = None
-    # What the broker says outside the headers. Whatever the headers say comes first.
+    # What the broker says outside the headers. They come first, unless `is_recorded`.
     failure: Failure | None = None
+    # The broker itself has made this letter, so a framework's headers tell of an earlier failure.
+    is_recorded: bool = False
     # The broker has only the news of the failure, and no longer the message. It is never sent.
     is_gone: bool = False
     # If so, a part of the locator that the message had if rdq sent it. Its marker is gone with it.

@@ -26,6 +26,7 @@ from rdq_brokers.adapter import (
     NotSent,
     Progress,
     RegistryDown,
+    Rejected,
     Source,
     Unconfirmed,
     Unroutable,
@@ -341,6 +342,9 @@ class SourceLoop:
         try:
             with self._store.renewing(claims):
                 return self._adapter.send([message for _, message in trips])
+        except Rejected as error:
+            self._broken = error
+            return [error] * len(trips)
         except Exception as error:
             self._broken = error
             return [Unconfirmed(str(error) or repr(error))] * len(trips)

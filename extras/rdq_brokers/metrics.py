@@ -28,7 +28,9 @@ class SourceMetrics:
             "outcome",
         )
         self.sends = counter(
-            "sends", "Messages sent back: confirmed, unroutable, rejected, unconfirmed.", "result"
+            "sends",
+            "Messages sent back: confirmed, unroutable, misrouted, rejected, unconfirmed.",
+            "result",
         )
         self.presumed = counter(
             "presumed", "Returned messages that are presumed to have succeeded."

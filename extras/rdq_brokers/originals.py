@@ -138,7 +138,7 @@ def _as_copy(source: Source, record: Letter) -> Copy:
     # Where each retry has appended its headers, the first ones name the first record.
     headers = dict(reversed(listed))
     failure, message = formats.read(source.broker, record, headers)
-    if formats.may_be_handwritten(source.broker, failure):
+    if formats.may_be_handwritten(failure, headers):
         handwritten.read(source, headers, failure, bare := Message(None, None, message.headers))
         if place_of(failure.origin, failure):
             message.headers = bare.headers

@@ -88,7 +88,7 @@ def opened(source: Source, letter: Letter) -> Opened:
     failure, message = formats.read(source.broker, letter, headers)
     guessed = _pass_over_delay_queue(source, failure, letter, headers)
     rest: dict[str, str] = {}
-    if source.fields or formats.may_be_handwritten(source.broker, failure):
+    if source.fields or formats.may_be_handwritten(failure, headers):
         rest = handwritten.read(source, headers, failure, message)
     marker = _name(rest.pop(MARKER, None) or formats.text(headers.get(MARKER)))
     copy = Copy(message, None, marker, record_time=failure.record_time)
@@ -213,7 +213,8 @@ def _pass_over_delay_queue(
         return set()
     if not (letter.was_delayed or _DELAY_QUEUE.search(queue)):
         said = Failure()
-        handwritten.read(source, headers, said, replace(letter.message))
+        if not letter.is_recorded:
+            handwritten.read(source, headers, said, replace(letter.message))
         if not (said.type or said.message or said.stack):
             return set()
     failure.type = failure.message = None

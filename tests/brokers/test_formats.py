@@ -230,6 +230,36 @@ def test_headers_that_only_look_like_a_writer_s_are_kept(broker):
     assert (failure, len(message.headers)) == (Failure(), 4)
 
 
+@pytest.mark.parametrize(
+    ("writer", "newest", "key", "is_believed"),
+    [
+        ("Spring AMQP", death("billing", "rejected"), "order.paid", True),
+        ("Spring AMQP", death("billing", "delivery_limit"), "billing.dlq", True),
+        ("Spring AMQP", death("billing", "expired"), "order.paid", True),
+        ("Spring AMQP", death("billing.wait", "expired"), "order.paid", False),
+        ("Spring AMQP", death("billing", "rejected"), "error.order.paid", False),
+        ("MassTransit", death("billing", "rejected"), "", False),
+        ("MassTransit", death("billing", "rejected") | {"time": NOON.replace(second=1)}, "", True),
+        ("NServiceBus", death("billing", "rejected"), "", False),
+        ("NServiceBus", death("billing", "rejected") | {"time": NOON.replace(second=1)}, "", True),
+    ],
+)
+def test_a_death_is_believed_unless_a_framework_has_failed_after_it(
+    writer, newest, key, is_believed
+):
+    headers = CASES[writer][1] | {"x-death": [newest, death("orders", "rejected")]}
+    assert formats.ends_with_death(headers, key, "billing".__eq__) is is_believed
+
+
+def test_a_share_group_is_believed_unless_a_framework_has_written_after_it():
+    share, earlier = CASES["share groups"][1], spring("kafka_dlt-", **{"original-topic": "mails"})
+    letter = letter_of(earlier | {"original_topic": "mails", "error": "closed"} | share)
+    outgoing = returned(letter, {"orders": "orders", "mails": "mails"})
+    assert outgoing.destination == "orders"
+    assert dict(outgoing.message.headers).keys() >= {"error", *earlier}
+    assert read("kafka", share | earlier)[0].origin == "mails"
+
+
 def source(return_to, broker="kafka"):
     return Source("q", broker, "", "orders-dlt", return_to)
 

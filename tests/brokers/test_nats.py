@@ -11,14 +11,15 @@ from uuid import uuid4
 import nats
 import pytest
 
-from rdq_brokers.adapter import BATCH_BYTES, Rejected, Source, Unread, Unroutable
+from rdq_brokers import formats
+from rdq_brokers.adapter import BATCH_BYTES, Misrouted, Rejected, Source, Unread, Unroutable
 from rdq_brokers.adapters.nats import Broker
 from rdq_brokers.adapters.nats.messages import ADVISORIES
 from rdq_brokers.letters import MARKER, Message, Outgoing
 from tests.brokers.contract import Contract, consumed, numbered
 from tests.brokers.intakes import PATIENCE
 from tests.support.waiting import LONGEST_SECONDS, wait_until
-from tools.brokers.nats import FORBIDDEN, NATS
+from tools.brokers.nats import FORBIDDEN, MAPPED, NATS
 
 MAX_PAYLOAD = 1_048_576
 HOUR = 3600 * 10**9
@@ -550,6 +551,100 @@ def test_a_stream_that_copies_the_destination_is_fan_out(driver, adapter, link):
     assert copy in adapter().check()[0].text
     assert f"(the stream {copy}): set allow_fan_out" in str(adapter().send(outgoing)[0])
     assert adapter(allow_fan_out=True).send(outgoing) == [None]
+
+
+def test_a_stream_that_republishes_a_subject_is_fan_out(driver, adapter):
+    name = driver.destination
+    driver.recreate_destination(republish={"src": driver.subject, "dest": f"live.{name}"})
+    both = trips(driver, driver.message(b"order"), Message(b"other", f"{name}.paid".encode()))
+    assert "republishes is not sent without allow_fan_out" in adapter().check()[0].text
+    refused, other = adapter().send(both)
+    assert f"(the subscribers of live.{name}): set allow_fan_out" in str(refused)
+    assert (other, adapter(allow_fan_out=True).send(both[:1])) == (None, [None])
+
+
+@pytest.mark.parametrize(
+    ("source", "target", "is_sent"),
+    [
+        ("S.>", "S.v1.>", False),
+        ("", "S.>", False),
+        ("S.*.*", "S.{{wildcard(2)}}.{{wildcard(1)}}", False),
+        ("S.*.*", "S.{{partition(3,2)}}.{{wildcard(2)}}", False),
+        ("S.*", "S.v1.{{wildcard(1)}}", True),
+        ("S.*.*", "S.v1.{{ Wildcard(2) }}", True),
+        ("S.*.>", "S.$1.>", True),
+    ],
+)
+def test_a_message_is_sent_only_if_the_stream_s_transform_leaves_its_subject(
+    driver, adapter, source, target, is_sent
+):
+    name, subject = driver.destination, f"{driver.destination}.v1.created"
+    transform = {"src": source.replace("S", name), "dest": target.replace("S", name)}
+    driver.recreate_destination(subject_transform=transform)
+    outcomes = adapter(allow_fan_out=True).send(trips(driver, Message(b"", subject.encode())))
+    refusal = (Unroutable, f"the stream {name} would transform the subject {subject} again")
+    assert refusals(outcomes) == [None if is_sent else refusal]
+    stored = driver.wire.api(f"STREAM.INFO.{name}", subjects_filter=">")["state"]
+    assert stored.get("subjects", {}) == ({subject: 1} if is_sent else {})
+
+
+def test_a_copy_with_transforms_takes_only_their_subjects_and_cannot_change_a_letter_again(
+    driver, adapter
+):
+    name, copy = driver.destination, f"copy_{driver.destination}"
+    transforms = [{"src": f"{name}.paid.>", "dest": f"{name}.paid.v1.>"}]
+    link = {"name": name, "subject_transforms": transforms}
+    driver.wire.api(f"STREAM.CREATE.{copy}", name=copy, sources=[link])
+    created, paid = trips(driver, driver.message(b""), Message(b"", f"{name}.paid.v1.7".encode()))
+    assert adapter().send([created]) == [None]
+    assert f"(the stream {copy}): set allow_fan_out" in str(adapter().send([paid])[0])
+    [outcome] = adapter(allow_fan_out=True).send([replace(paid, origin=copy)])
+    assert str(outcome) == f"the stream {copy} would not copy {name}.paid.v1.7 as it is"
+
+
+def test_others_stand_in_for_a_consumer_that_is_gone_and_not_for_one_with_another_filter(
+    driver, adapter
+):
+    name, broker = driver.destination, adapter(allow_fan_out=True)
+    driver.add_consumer("audit")
+    driver.wire.api(f"CONSUMER.DELETE.{name}.{CONSUMER}")
+    gone, filtered = trips(driver, *numbered(driver, range(2)))
+    assert (broker.send([gone]), [*gone.locator["deliveries"]]) == ([None], ["audit"])
+    driver.add_consumer(CONSUMER, filter_subject=f"{name}.paid")
+    assert refusals(broker.send([filtered])) == [
+        (Unroutable, f"the consumer worker of the stream {name} does not read {driver.subject}")
+    ]
+
+
+def test_a_message_that_the_account_maps_away_from_its_consumer_is_misrouted(driver, adapter):
+    name, other = driver.destination, f"other_{driver.destination}"
+    mapped = [f"{MAPPED}.{stream}.>" for stream in (name, other)]
+    driver.recreate_destination(subjects=[f"{name}.>", *mapped])
+    driver.wire.api(f"STREAM.CREATE.{other}", name=other, subjects=[f"{other}.>"])
+    messages = [Message(b"", subject.replace(">", "a").encode()) for subject in mapped]
+    assert adapter().send(trips(driver, messages[0], task="unfiltered")) == [None]
+    driver.wire.api(f"CONSUMER.DELETE.{name}.{CONSUMER}")
+    driver.add_consumer(CONSUMER, filter_subjects=mapped)
+    assert refusals(adapter().send(trips(driver, *messages))) == [
+        (Misrouted, f"NATS has turned {MAPPED}.{name}.a into {name}.a, which its consumer ignores"),
+        (Misrouted, f"NATS has put {MAPPED}.{other}.a into the stream {other}"),
+    ]
+
+
+def test_a_connection_that_fails_before_the_first_message_leaves_no_doubt(driver, adapter):
+    broker = adapter()
+    broker._nats.run(broker._nats.client.close())
+    with pytest.raises(Rejected, match="closed"):
+        broker.send(trips(driver, driver.message(b"order")))
+
+
+def test_the_advisory_is_believed_and_a_framework_s_headers_are_the_message_s(driver, adapter):
+    inherited = [("reason_poisoned", b"closed"), ("topic_poisoned", b"payments")]
+    driver.dead_letter([driver.message(b"order", *inherited)])
+    [letter] = received(adapter(), 1)
+    failure, message = formats.read("nats", letter, letter.readable)
+    assert (failure.type, failure.origin) == ("terminated", driver.destination)
+    assert message.headers == inherited
 
 
 @pytest.mark.parametrize("retention", ["limits", "workqueue", "interest"])

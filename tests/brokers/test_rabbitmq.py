@@ -11,7 +11,7 @@ import psycopg
 import pytest
 from pika.exceptions import ChannelClosedByBroker
 
-from rdq_brokers import formats
+from rdq_brokers import formats, parcels
 from rdq_brokers.adapter import Rejected, Source, Unconfirmed, Unread, Unroutable, Unsafe
 from rdq_brokers.adapters.rabbitmq import MANY_DELIVERIES, Broker, connection, publisher
 from rdq_brokers.adapters.rabbitmq.properties import join, string
@@ -97,6 +97,57 @@ def test_the_key_is_the_consumers_after_a_delay_queue_that_has_replaced_it(drive
     letter, failure = send_back(adapter(), driver)
     assert [death["reason"] for death in letter.readable["x-death"]] == ["expired", "rejected"]
     assert (letter.message.key, failure.origin) == (KEY, driver.destination)
+
+
+INHERITED = [
+    {"x-original-queue": "orders", "error_type": "Declined"},
+    {"x-original-topic": "orders", "x-exception-message": "closed"},
+    {"x-original-exchange": "", "x-original-routingKey": "orders", "x-exception-message": "closed"},
+    {"MT-Fault-InputAddress": "rabbitmq://host/orders", "MT-Fault-Timestamp": "2026-01-31T12:00Z"},
+    {"NServiceBus.FailedQ": "orders"},
+]
+
+
+def opened(broker, count=1):
+    broker.acknowledge(letters := received(broker, count))
+    return [parcels.opened(broker._source, letter) for letter in letters]
+
+
+def test_a_death_beats_the_headers_that_a_message_has_inherited_and_they_stay(driver, adapter):
+    pairs = [sorted((n, string(v.encode())) for n, v in each.items()) for each in INHERITED]
+    driver.dead_letter([driver.message(b"parcel", headers) for headers in pairs])
+    assert [
+        (each.failure.type, each.failure.origin, each.copy.message.key, each.copy.message.headers)
+        for each in opened(adapter(), len(pairs))
+    ] == [("rejected", driver.destination, KEY, headers) for headers in pairs]
+
+
+def test_an_expiry_beats_them_in_a_queue_that_has_a_consumer(driver, adapter):
+    other = driver.declare(f"{driver.destination}.audit")
+    driver.call("basic_consume", other, lambda *_: None)
+    for queue in (driver.destination, other):
+        for headers in INHERITED:
+            death = {"x-death": [{"queue": queue, "reason": "expired"}]}
+            driver.publish(encoded(headers=headers | death), exchange=driver.dlx)
+    origins = [each.failure.origin for each in opened(adapter(), 2 * len(INHERITED))]
+    assert origins == [driver.destination] * len(INHERITED) + [other] * len(INHERITED)
+
+
+def test_a_source_with_fields_believes_a_letter_that_has_copied_a_death(driver, adapter):
+    death = {"x-death": [{"queue": driver.destination, "reason": "rejected"}]}
+    broker = adapter()
+    broker._source = replace(broker._source, fields={"message": "error"})
+    for headers in INHERITED:
+        driver.publish(encoded(headers=headers | death), exchange=driver.dlx)
+    assert {each.failure.origin for each in opened(broker, len(INHERITED))} == {"orders"}
+
+
+def test_a_publisher_that_cannot_connect_leaves_no_doubt(driver, adapter, closed_port):
+    broker = adapter()
+    broker._parameters.port = closed_port
+    with pytest.raises(Rejected):
+        send(broker, driver.destination, driver.message(b"order"))
+    assert driver.waiting(driver.destination) == 0
 
 
 def test_properties_keep_their_bytes_in_every_type_and_where_pika_cannot_decode(driver, adapter):

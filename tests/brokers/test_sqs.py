@@ -252,6 +252,18 @@ def test_the_origin_is_asked_for_and_read_from_the_source_arn(driver, adapter):
     assert (letter.failure.origin, letter.failure.type) == (driver.destination, "maxReceiveCount")
 
 
+def test_the_redrive_policy_is_believed_and_a_framework_s_attributes_stay(driver, adapter):
+    message = driver.message(
+        b'{"Headers": {"NServiceBus.FailedQ": "billing"}}',
+        ("MT-Fault-InputAddress", b"String\0amazonsqs://eu-west-1/billing"),
+        ("MT-Reason", b"String\0fault"),
+    )
+    driver.dead_letter([message])
+    [letter] = adapter().receive(0)
+    failure, kept = formats.read("sqs", letter, letter.readable)
+    assert (failure.type, failure.origin, kept) == ("maxReceiveCount", driver.destination, message)
+
+
 def test_an_error_of_lambda_is_read_and_is_not_sent_back(driver, adapter):
     written = [
         ("ErrorCode", b"Number\x00200"),

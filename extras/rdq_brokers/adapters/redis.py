@@ -30,6 +30,7 @@ from rdq_brokers.adapter import (
     Source,
     Unread,
     Unroutable,
+    before_sending,
 )
 from rdq_brokers.letters import MARKER, Failure, Header, Letter, Message, Outgoing
 
@@ -112,7 +113,8 @@ class Broker:
         self._call("PING")
 
     def send(self, messages: Sequence[Outgoing]) -> list[NotSent | None]:
-        refusals = {name: self._refusal(name) for name in {m.destination for m in messages}}
+        with before_sending():
+            refusals = {name: self._refusal(name) for name in {m.destination for m in messages}}
         pipeline = self._redis.pipeline(transaction=False)
         for outgoing in messages:
             if not refusals[outgoing.destination]:
@@ -232,6 +234,7 @@ class Broker:
             position,
             receipt=entry_id,
             failure=failure,
+            is_recorded=True,
             is_gone=fields is None,
             locator={"entry": entry_id.decode()},
             keeps_marker=True,

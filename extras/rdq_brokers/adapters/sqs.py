@@ -272,6 +272,7 @@ def _letter(received: Json) -> Letter:
         receipt=received["ReceiptHandle"],
         readable={name: _value(attribute) for name, attribute in attributes},
         failure=Failure(type="maxReceiveCount", origin=arn.rpartition(":")[2]) if arn else None,
+        is_recorded=bool(arn),
         keeps_marker=bool(arn),
     )
 

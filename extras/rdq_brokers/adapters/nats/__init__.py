@@ -25,6 +25,7 @@ from rdq_brokers.adapter import (
     BATCH_LETTERS,
     TIMEOUT,
     Finding,
+    Misrouted,
     NotSent,
     Option,
     Progress,
@@ -34,19 +35,21 @@ from rdq_brokers.adapter import (
     Unconfirmed,
     Unread,
     Unroutable,
+    before_sending,
 )
 from rdq_brokers.adapters.nats.acks import Acks, Delivery
 from rdq_brokers.adapters.nats.connection import Connection
 from rdq_brokers.adapters.nats.messages import (
     ADVISORIES,
     DIRECTIVE,
+    Copies,
     Json,
+    awaited,
     block_of,
     copies,
     failure_of,
     headers_of,
     outgoing_headers,
-    reads,
     route,
     seconds,
     takes,
@@ -69,6 +72,7 @@ class Broker:
         self._reader: Json | None = None
         self._advisories: deque[Msg] = deque()
         self._arrived = asyncio.Event()
+        self._looking = asyncio.Lock()
         self._kept: list[str] = []
         self._asked, self._pull_ends, self._extended_at = 0, -math.inf, -math.inf
         self._nats = Connection(source)
@@ -114,12 +118,17 @@ class Broker:
         if (copied := self._copies(name)) is None:
             yield f"the user may not list streams, so rdq cannot see whether others copy {name}"
         elif copied and not self._source.options["allow_fan_out"]:
-            yield f"what {' or '.join(copied)} copies from {name} is not sent without allow_fan_out"
+            names = " or ".join(copied)
+            yield f"what the stream {names} copies from {name} is not sent without allow_fan_out"
+        if stream["config"].get("republish") and not self._source.options["allow_fan_out"]:
+            yield f"what the stream {name} republishes is not sent without allow_fan_out"
+        if stream["config"].get("subject_transform"):
+            yield f"a message is not sent if the stream {name} would transform its subject again"
         for consumer in self._nats.consumers(name):
             if missing := self._unheard(consumer):
                 yield f"the stream {self._source.from_} does not keep {' or '.join(missing)}"
 
-    def _copies(self, name: str) -> dict[str, list[str]] | None:
+    def _copies(self, name: str) -> Copies | None:
         with suppress(PermissionError):
             return copies(name, self._nats.streams())
         return None
@@ -202,6 +211,7 @@ class Broker:
             receipt=advisory,
             readable=dict(headers),
             failure=failure,
+            is_recorded=True,
             summary={"subject": stored["subject"]},
             keeps_marker=True,
         )
@@ -236,10 +246,15 @@ class Broker:
 
     def send(self, messages: Sequence[Outgoing]) -> list[NotSent | None]:
         names = {outgoing.destination for outgoing in messages}
-        streams = {
-            name: (self._nats.stream(name), self._nats.consumers(name), self._copies(name) or {})
-            for name in names
-        }
+        with before_sending():
+            streams = {
+                name: (
+                    self._nats.stream(name),
+                    self._nats.consumers(name),
+                    self._copies(name) or {},
+                )
+                for name in names
+            }
 
         async def send_one(outgoing: Outgoing) -> NotSent | None:
             try:
@@ -266,12 +281,12 @@ class Broker:
         outgoing: Outgoing,
         stream: Json | None,
         consumers: list[Json],
-        copied: dict[str, list[str]],
+        copied: Copies,
     ) -> None:
         if stream is None:
             raise Unroutable(f"there is no stream {outgoing.destination}")
         config, body = stream["config"], outgoing.message.body or b""
-        subject = route(outgoing.message, config, consumers, copied, self._source.options)
+        subject = route(outgoing, config, consumers, copied, self._source.options)
         limits = self._nats.client.max_payload, config.get("max_msg_size", 0)
         headers = outgoing_headers(outgoing, min(limit for limit in limits if limit > 0))
         try:
@@ -286,15 +301,27 @@ class Broker:
         if refusal := answer.get("error"):
             kind = Unroutable if refusal["code"] == 400 else Rejected
             raise kind(f"the stream {outgoing.destination} refuses: {refusal['description']}")
-        counts = {c["name"]: c["delivered"]["consumer_seq"] for c in consumers if reads(c, subject)}
-        if (failed := outgoing.message.properties.decode(errors="replace")) in counts:
-            counts = {failed: counts[failed]}
+        # No client can see the mappings of an account, so look where the message has landed.
+        if answer["stream"] != outgoing.destination:
+            raise Misrouted(f"NATS has put {subject} into the stream {answer['stream']}")
+        landed = await self._subject_at(outgoing.destination, answer["seq"]) or subject
+        if not (readers := awaited(outgoing, consumers, landed)):
+            raise Misrouted(f"NATS has turned {subject} into {landed}, which its consumer ignores")
+        counts = {reader["name"]: reader["delivered"]["consumer_seq"] for reader in readers}
         outgoing.locator = {
             "sequence": answer["seq"],
             "deliveries": counts,
             "has_ttl": "Nats-TTL" in headers,
             "awaits": f"{', '.join(counts)} to acknowledge the sequence {answer['seq']}",
         }
+
+    async def _subject_at(self, stream: str, sequence: int) -> str | None:
+        # One at a time: each answer has the body, and NATS drops a client that falls behind.
+        async with self._looking:
+            with suppress(PermissionError):
+                if answer := await self._nats.ask(f"STREAM.MSG.GET.{stream}", seq=sequence):
+                    return str(answer["message"]["subject"])
+        return None
 
     def backlog(self) -> Progress:
         self._reader = self._open_reader()

@@ -82,11 +82,15 @@ class Connection:
 
     def api(self, subject: str, **request: Any) -> Json | None:
         """Call the JetStream API. None if there is no such stream, consumer or message."""
+        return self.run(self.ask(subject, **request))
+
+    async def ask(self, subject: str, **request: Any) -> Json | None:
+        """The same, from within the event loop."""
         data = json.dumps(request).encode() if request else b""
         subject = f"$JS.API.{subject}"
         call = self.answer(self.client.request(subject, data, TIMEOUT), subject)
         try:
-            answer: Json = json.loads(self.run(call).data)
+            answer: Json = json.loads((await call).data)
         except (NoRespondersError, TimeoutError) as error:
             raise ConnectionError(f"JetStream does not answer {subject}: {error}") from None
         if (refusal := answer.get("error")) and refusal["code"] != 404:

@@ -13,7 +13,7 @@ from nats.aio.msg import Msg
 from rdq_brokers.adapter import (
     Unroutable,
 )
-from rdq_brokers.letters import MARKER, Failure, Header, Message, Outgoing
+from rdq_brokers.letters import MARKER, Failure, Header, Outgoing
 
 ADVISORIES = {
     "max_deliver": "$JS.EVENT.ADVISORY.CONSUMER.MAX_DELIVERIES",
@@ -25,8 +25,12 @@ HEADER_NAME = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+")
 # or, like Nats-Rollup, delete others.
 DIRECTIVE = re.compile(r"Nats-(?!TTL$)")
 MAX_HEADER_BYTES = 65_535
+# In the destination of a subject transform: the token that the n-th `*` of its source has matched.
+_WILDCARD = re.compile(r"\$(\d+)|\{\{ *[Ww]ildcard *\( *(\d+) *\) *\}\}")
 
 Json = dict[str, Any]
+# By the name of each stream that copies another: its transforms, each with a "src" and a "dest".
+Copies = Mapping[str, list[Json]]
 
 
 def failure_of(advisory: Msg) -> Failure | None:
@@ -42,37 +46,50 @@ def failure_of(advisory: Msg) -> Failure | None:
     return None
 
 
-def copies(name: str, streams: list[Json]) -> dict[str, list[str]]:
-    """Return the streams that mirror or source this one, each with the subjects that it takes."""
-    found: dict[str, list[str]] = {}
+def copies(name: str, streams: list[Json]) -> Copies:
+    """Return the streams that mirror or source this one. A filter is a transform without "dest"."""
+    found: dict[str, list[Json]] = {}
     for config in (stream["config"] for stream in streams):
         for link in filter(None, [config.get("mirror"), *(config.get("sources") or [])]):
             if link["name"] == name:
-                found.setdefault(f"the stream {config['name']}", []).extend(_filters(link))
+                transforms = link.get("subject_transforms") or [{"src": link.get("filter_subject")}]
+                found.setdefault(config["name"], []).extend(transforms)
     return found
 
 
 def route(
-    message: Message,
+    outgoing: Outgoing,
     stream: Json,
     consumers: list[Json],
-    copied: Mapping[str, list[str]],
+    copied: Copies,
     options: Mapping[str, Any],
 ) -> str:
     """Return the subject, if publishing to it reaches the consumer that failed and harms nobody."""
-    name, subject = stream["name"], (message.key or b"").decode(errors="replace")
+    name, subject = stream["name"], (outgoing.message.key or b"").decode(errors="replace")
     if not takes(stream.get("subjects") or [], subject):
         raise Unroutable(f"the stream {name} does not take the subject {subject}")
+    # A letter has the subject under which its message was stored, and so is transformed already.
+    if _transformed(stream.get("subject_transform") or {}, subject) not in (None, subject):
+        raise Unroutable(f"the stream {name} would transform the subject {subject} again")
+    links = copied.get(outgoing.origin or "")
+    if links and subject not in (_transformed(link, subject) for link in links):
+        raise Unroutable(f"the stream {outgoing.origin} would not copy {subject} as it is")
     if stream.get("max_msgs_per_subject") == 1 and not options["allow_compacted"]:
         raise Unroutable(
             f"the stream {name} keeps one message for each subject, so this one could replace"
             " a newer one: set allow_compacted = true to send it anyway"
         )
-    readers = {c["name"] for c in consumers if reads(c, subject)}
+    readers, failed = {c["name"] for c in consumers if reads(c, subject)}, _failed(outgoing)
     if not readers:
         raise Unroutable(f"no consumer of the stream {name} reads {subject}")
-    others = readers - {message.properties.decode(errors="replace")}
-    others |= {copy for copy, subjects in copied.items() if takes(subjects, subject)}
+    if not awaited(outgoing, consumers, subject):
+        raise Unroutable(f"the consumer {failed} of the stream {name} does not read {subject}")
+    others = readers - {failed}
+    for copy, transforms in copied.items():
+        if any(_transformed(transform, subject) for transform in transforms):
+            others.add(f"the stream {copy}")
+    if (republish := stream.get("republish")) and _transformed(republish, subject):
+        others.add(f"the subscribers of {republish['dest']}")
     if others and not options["allow_fan_out"]:
         raise Unroutable(
             f"other consumers of {name} would get the message again ({', '.join(sorted(others))}):"
@@ -81,12 +98,43 @@ def route(
     return subject
 
 
+def awaited(outgoing: Outgoing, consumers: list[Json], subject: str) -> list[Json]:
+    """Return the consumers whose acknowledgement counts for a message with this subject.
+
+    That is the one that failed. Others stand in for it only if the stream has none of its name.
+    """
+    same = [consumer for consumer in consumers if consumer["name"] == _failed(outgoing)]
+    return [consumer for consumer in same or consumers if reads(consumer, subject)]
+
+
+def _failed(outgoing: Outgoing) -> str:
+    return outgoing.message.properties.decode(errors="replace")
+
+
+def _transformed(transform: Json, subject: str) -> str | None:
+    """Return what a transform makes of a subject, or None if it does not apply.
+
+    Functions other than `wildcard` stay as they are written, so their result equals no subject.
+    """
+    source, tokens = transform.get("src") or ">", subject.split(".")
+    if not takes([source], subject):
+        return None
+    pattern = source.split(".")
+    stars = (token for token, wanted in zip(tokens, pattern, strict=False) if wanted == "*")
+    values = {str(number): token for number, token in enumerate(stars, 1)}
+
+    def filled(token: str) -> str:
+        if found := _WILDCARD.fullmatch(token):
+            return values.get(found[1] or found[2], token)
+        return ".".join(tokens[len(pattern) - 1 :]) if token == ">" else token
+
+    destination = transform.get("dest")
+    return ".".join(map(filled, destination.split("."))) if destination else subject
+
+
 def reads(consumer: Json, subject: str) -> bool:
-    return takes(_filters(consumer["config"]), subject)
-
-
-def _filters(config: Json) -> list[str]:
-    return config.get("filter_subjects") or [config.get("filter_subject") or ">"]
+    config = consumer["config"]
+    return takes(config.get("filter_subjects") or [config.get("filter_subject") or ">"], subject)
 
 
 def takes(patterns: list[str], subject: str) -> bool:

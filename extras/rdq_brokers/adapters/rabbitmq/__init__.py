@@ -19,6 +19,7 @@ from rdq_brokers.adapter import (
     Unread,
     Unroutable,
     Unsafe,
+    before_sending,
 )
 from rdq_brokers.adapters.rabbitmq import properties
 from rdq_brokers.adapters.rabbitmq.connection import Connection, Session, parameters
@@ -28,7 +29,7 @@ from rdq_brokers.adapters.rabbitmq.publisher import (
     expiration,
     is_unavailable,
 )
-from rdq_brokers.formats import MANGLED, celery_expiry, death_of, is_mangled, text
+from rdq_brokers.formats import MANGLED, celery_expiry, death_of, ends_with_death, is_mangled, text
 from rdq_brokers.letters import Failure, Letter, Message, Outgoing
 
 # Half of the deliveries after which a quorum queue drops a message by default.
@@ -63,12 +64,12 @@ class Broker:
         self._is_cancelled = False
         self._dangers: list[Finding] | None = None
         self._is_classic: dict[str, bool] = {}
-        self._is_unread: dict[str, bool] = {}
+        self._consumers: dict[str, int | None] = {}
         self._at_risk = 0  # the last delivery that has been delivered many times
 
     def check(self) -> list[Finding]:
         findings = []
-        self._is_unread.clear()
+        self._consumers.clear()
         for queue in dict.fromkeys([self._source.from_, *self._source.destinations]):
             try:
                 self._ask("queue_declare", queue, passive=True)
@@ -126,7 +127,8 @@ class Broker:
         self._run()
 
     def send(self, messages: Sequence[Outgoing]) -> list[NotSent | None]:
-        self._publisher = self._publisher or Publisher(self._parameters)
+        with before_sending():
+            self._publisher = self._publisher or Publisher(self._parameters)
         for each in messages:
             # A queue without a dead-letter exchange also becomes empty when its messages expire.
             needs_consumer = each.summary.get("dead_letter_exchange_of") != each.destination
@@ -282,7 +284,10 @@ class Broker:
             # The headers tell one death of a message from another.
             lasting = [header for header in headers if header[0] not in _PER_DELIVERY]
             position = hashlib.sha256(properties.join(rest, lasting)).hexdigest()
-        key = _original_key(readable, method.routing_key)
+        is_recorded = not self._source.fields and ends_with_death(
+            readable, text(method.routing_key), self._is_consumed
+        )
+        key = _original_key(readable, method.routing_key, is_recorded)
         # Spring's republisher names no queue, but our exchange does when a message comes back.
         exchange = text(readable.get("x-original-exchange")) or ""
         is_ours = exchange.startswith(EXCHANGE_PREFIX)
@@ -294,6 +299,7 @@ class Broker:
             receipt=method.delivery_tag,
             readable=readable,
             failure=Failure(message=text(key), origin=origin),
+            is_recorded=is_recorded,
             is_redelivered=method.redelivered if position else None,
             summary=_summary(death),
             was_delayed=self._has_only_delayed(death),
@@ -306,13 +312,21 @@ class Broker:
         is_addressed = death.get("reason") == "expired" and death.get("exchange") == ""
         if not is_addressed or queue in origins or not any(name in queue for name in origins):
             return False
-        if queue not in self._is_unread and len(queue.encode()) <= 255:
+        return self._consumers_of(queue) == 0
+
+    def _is_consumed(self, queue: str) -> bool:
+        return queue in self._source.destinations or bool(self._consumers_of(queue))
+
+    def _consumers_of(self, queue: str) -> int | None:
+        """Count them once between two checks. None if the broker does not say."""
+        if queue not in self._consumers and 0 < len(queue.encode()) <= 255:
             try:
                 counts = self._ask("queue_declare", queue, passive=True)
-                self._is_unread[queue] = not counts.consumer_count
+                self._consumers[queue] = counts.consumer_count
             except ChannelClosedByBroker as error:  # one for each delay is often short-lived
-                self._is_unread[queue] = error.reply_code == 404 and not is_unavailable(error)
-        return self._is_unread.get(queue, False)
+                is_deleted = error.reply_code == 404 and not is_unavailable(error)
+                self._consumers[queue] = 0 if is_deleted else None
+        return self._consumers.get(queue)
 
 
 def _summary(death: Mapping[str, Any]) -> dict[str, str]:
@@ -326,9 +340,10 @@ def _summary(death: Mapping[str, Any]) -> dict[str, str]:
     return {name: value for name, value in summary.items() if value}
 
 
-def _original_key(headers: Mapping[str, Any], received: str | bytes) -> bytes:
+def _original_key(headers: Mapping[str, Any], received: str | bytes, is_recorded: bool) -> bytes:
     """Find the routing key that the consumer saw; a dead-letter exchange may have replaced it."""
-    for key in (headers.get("x-original-routingKey"), death_of(headers).get("key"), received):
+    of_spring = None if is_recorded else headers.get("x-original-routingKey")
+    for key in (of_spring, death_of(headers).get("key"), received):
         encoded = key.encode() if isinstance(key, str) else key
         if isinstance(encoded, bytes) and len(encoded) <= 255:
             return encoded

@@ -7,7 +7,7 @@ from typing import Any
 import pika
 from pika.exceptions import ChannelClosedByBroker
 
-from rdq_brokers.adapter import TIMEOUT, NotSent, Rejected, Unconfirmed, Unroutable
+from rdq_brokers.adapter import TIMEOUT, NotSent, Rejected, Unconfirmed, Unroutable, before_sending
 from rdq_brokers.adapters.rabbitmq import properties
 from rdq_brokers.adapters.rabbitmq.connection import Connection, Session
 from rdq_brokers.formats import LIFTED_EXPIRY, decimal
@@ -28,9 +28,10 @@ class Publisher:
 
     def send(self, messages: Sequence[Outgoing]) -> list[NotSent | None]:
         self._unconfirmed, self._failures = {}, {}
-        refusals = {queue: self._route(queue) for queue in {m.destination for m in messages}}
-        if self._session.error:
-            self._open()
+        with before_sending():
+            refusals = {queue: self._route(queue) for queue in {m.destination for m in messages}}
+            if self._session.error:
+                self._open()
         for each in messages:
             if refusal := refusals[each.destination] or self._publish(each):
                 self._failures[each.marker] = refusal
