@@ -32,7 +32,7 @@ select queue, code, message from rdq.refused_queues('{payments,legacy}');
 select rdq.needs_looks('{payments}');
 
 -- rdq.submit
-select rdq.submit('payments', 'charge', '{"order": 1}'::json, dedupe_key => 'order 1');
+select rdq.submit('payments', 'charge', '{"order": 1}'::json, task_id => md5('charge 1')::uuid);
 
 -- rdq.submit_many
 select rdq.submit_many('payments', '[
@@ -45,11 +45,11 @@ select rdq.submit_many('payments', array['charge', 'refund'], array['{"order": 4
 
 -- rdq.hand_over
 select * from rdq.hand_over('payments', 'charge', '{"order": 1}'::bytea,
-  content_type => 'application/json', dedupe_key => 'order 1');
+  content_type => 'application/json', task_id => md5('charge 1')::uuid);
 
 -- rdq.hand_over_many
 select * from rdq.hand_over_many('payments', array['charge'], array['{"order": 1}'::bytea],
-  options => array['{"dedupe_key": "order 1"}'::jsonb]);
+  options => array[jsonb_build_object('task_id', md5('charge 1')::uuid)]);
 
 -- not shown
 create temporary table orders (id bigint, customer text, total numeric);

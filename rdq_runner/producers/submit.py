@@ -64,9 +64,9 @@ class TaskOptions(TypedDict, total=False):
     - `give_up_at`: the deadline, after which the task becomes a dead letter. It needs a time zone.
     - `max_attempts`: overrides that of the queue and of the handler. It also raises a default
       ``ambiguous_attempts``, so a call that timed out may be repeated as often.
-    - `dedupe_key`: if a task with this key already waits or is running, no new task is created, and
-      the id of the existing one is returned. The queue's ``dedupe_while`` can leave out running
-      tasks.
+    - `dedupe_key`: if a task with this key and handler already waits, and is not scheduled for
+      later, no new task is created, and the id of the existing one is returned. For work that must
+      be stored once, give a `task_id` instead.
     - `handler_version`: the version of the handler that the task is made for. The queue's
       ``on_version_mismatch`` decides whether another version may run it.
     - `error`: the failure because of which the application submits the task: an exception, or an

@@ -27,7 +27,8 @@ select rdq.redrive(:'id', to_queue => 'b', to_handler => 'g', to_handler_version
 select is(concat_ws(' ', c.queue, c.handler, c.handler_version, c.attempt_no, c.redrive_count), 'b g 2 2 1',
   'it is there, and goes on as another life')
 from rdq.claim('{a,b}', 'tester') c;
-select is(rdq.submit('b', 'h', 'x', dedupe_key => 'k'), :'id', 'its key holds there');
+select from rdq.alter_queue('b', '{"dedupe_while": "live"}');
+select is(rdq.submit('b', 'g', 'x', dedupe_key => 'k'), :'id', 'its key holds there');
 select isnt(rdq.submit('a', 'h', 'x', dedupe_key => 'k'), :'id', 'and no more where it was');
 select rdq.start_run('cancel', '{"queue": "a"}');
 select pg_temp.rows_are(

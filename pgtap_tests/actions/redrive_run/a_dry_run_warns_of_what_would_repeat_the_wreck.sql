@@ -40,7 +40,7 @@ select pg_temp.pass('3 minutes');
 select ok(w[1] like '1 had a deadline that has passed%', w[1]) from pg_temp.warnings('late') w;
 select pg_temp.die('keyed', 'TRANSIENT', 'v3', key => 'k');
 select is(pg_temp.warnings('keyed'), '{}', 'a key that is free needs no warning');
-select rdq.submit('q', 'twin', 'x', dedupe_key => 'k');
+select rdq.submit('q', 'keyed', 'x', dedupe_key => 'k');
 select ok(w[1] like '1 has a dedupe key that a live task has now%', w[1]) from pg_temp.warnings('keyed') w;
 update rdq.due set give_up_at = clock_timestamp();
 select is(pg_temp.warnings('keyed'), '{}', 'nor one whose holder can never run again: the redrive takes it');

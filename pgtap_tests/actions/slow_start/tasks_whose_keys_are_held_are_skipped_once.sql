@@ -4,7 +4,7 @@ select plan(4);
 
 select rdq.create_queue('q');
 select rdq.cancel(rdq.submit('q', 'h', n::text, dedupe_key => n::text)) from generate_series(1, 4) n;
-select rdq.submit('q', 'twin', n::text, dedupe_key => n::text) from generate_series(2, 4) n;
+select rdq.submit('q', 'h', 'twin', dedupe_key => n::text) from generate_series(2, 4) n;
 
 select * from rdq.start_run('redrive', '{"queue": "q", "dead_reason": "CANCELLED"}') \gset
 select is(array[:matched, :done], '{4,1}', 'the one that can be sent goes');

@@ -11,10 +11,10 @@ create function pg_temp.joins(key text, holder uuid, state text) returns setof t
 language plpgsql
 as $$
 declare
-  first constant uuid := rdq.submit('q', 'h', 'another', dedupe_key => key);
+  first constant uuid := rdq.submit('q', 'h', 'another', dedupe_key => key, run_at => '2999-01-01');
 begin
   return next is(first, holder, state || ': joins');
-  return next is(rdq.submit('q', 'h', 'another', dedupe_key => key), holder, state || ': joins again');
+  return next is(rdq.submit('q', 'h', 'another', dedupe_key => key, run_at => '2999-01-01'), holder, state || ': joins again');
 end
 $$;
 
@@ -26,7 +26,7 @@ declare
 begin
   return next isnt(first, holder, state || ': is new');
   return next is(pg_temp.status_of(first), 'PENDING', state || ': and waits');
-  return next is(rdq.submit('q', 'h', 'another', dedupe_key => key), first, state || ': and has the key now');
+  return next is(rdq.submit('q', 'h', 'another', dedupe_key => key, run_at => '2999-01-01'), first, state || ': and has the key now');
 end
 $$;
 

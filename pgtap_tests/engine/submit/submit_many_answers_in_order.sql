@@ -23,9 +23,9 @@ select pg_temp.rows_are(
 create temporary table again as
 select row_number() over () as place, a.id
 from rdq.submit_many('q', '[
-  {"handler": "x", "payload": "seven"}, {"handler": "x", "payload": "six", "dedupe_key": "a"},
+  {"handler": "x", "payload": "seven"}, {"handler": "f", "payload": "six", "dedupe_key": "a"},
   {"handler": "b", "payload": "two", "task_id": "ffffffff-0000-7000-8000-000000000001"},
-  {"handler": "z", "payload": "five", "dedupe_key": "z"}
+  {"handler": "e", "payload": "five", "dedupe_key": "z"}
 ]') a (id);
 select pg_temp.rows_are(
   $$ select t.handler from again a join rdq.task t on t.id = a.id order by a.place $$,

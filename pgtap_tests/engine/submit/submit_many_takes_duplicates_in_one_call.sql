@@ -9,9 +9,9 @@ select row_number() over () as place, a.id
 from rdq.submit_many('q', '[
   {"handler": "first", "payload": "1", "dedupe_key": "k"},
   {"handler": "second", "payload": "2", "task_id": "01890000-0000-7000-8000-000000000001"},
-  {"handler": "third", "payload": "3", "dedupe_key": "k"},
+  {"handler": "first", "payload": "3", "dedupe_key": "k"},
   {"handler": "second", "payload": "2", "task_id": "01890000-0000-7000-8000-000000000001"},
-  {"handler": "fifth", "payload": "5", "dedupe_key": "k", "task_id": "01890000-0000-7000-8000-000000000002"},
+  {"handler": "first", "payload": "5", "dedupe_key": "k", "task_id": "01890000-0000-7000-8000-000000000002"},
   {"handler": "sixth", "payload": "6", "dedupe_key": "other"}
 ]') a (id);
 

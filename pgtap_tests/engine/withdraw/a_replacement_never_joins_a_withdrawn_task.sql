@@ -2,7 +2,7 @@ begin;
 \ir ../../helpers/withdraw.psql
 select plan(14);
 
-select rdq.alter_queue('q', '{"recover": false, "max_attempts": 5}');
+select rdq.alter_queue('q', '{"recover": false, "max_attempts": 5, "dedupe_while": "live"}');
 select pg_temp.remind('old') as id \gset
 select pg_temp.start();
 savepoint running;

@@ -5,7 +5,7 @@ select plan(16);
 select rdq.alter_queue('q', '{"recover": false}');
 select rdq.submit('q', 'h', 'later', run_at => now() + '3 days', dedupe_key => 'k') as id \gset
 select pg_temp.remind('other', 'l'), rdq.submit('q', 'h', 'keyless'), rdq.submit('r', 'h', 'elsewhere', dedupe_key => 'k');
-select pg_temp.remind('joined');
+select rdq.submit('q', 'h', 'joined', run_at => now() + '4 days', dedupe_key => 'k');
 savepoint waiting;
 
 select is(pg_temp.withdraw(), '(1,0)', 'a scheduled task is taken, with the change that has joined it');

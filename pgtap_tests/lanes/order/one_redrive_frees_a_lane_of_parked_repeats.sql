@@ -25,7 +25,7 @@ begin
 end
 $$;
 
-select rdq.alter_queue('q', '{"lane_order": "strict", "lane_on_dead": "park"}');
+select rdq.alter_queue('q', '{"lane_order": "strict", "lane_on_dead": "park", "dedupe_while": "live"}');
 select pg_temp.pile_up('a'), pg_temp.send('a5');
 select is(r.done, 4::bigint, 'the redrive of the lane sends all repeats')
 from rdq.start_run('redrive', '{"queue": "q", "lane": "a"}', '{"slow_start": false}') r;

@@ -31,7 +31,7 @@ select is(c.done, 2::bigint, 'two holders can end together') from rdq.start_run(
 select is_empty('select * from rdq.dedupe', 'and leave no key');
 
 -- The ids are in another order than the tasks.
-select rdq.alter_queue('q', '{"lane_on_dead": "park"}');
+select rdq.alter_queue('q', '{"lane_on_dead": "park", "dedupe_while": "live"}');
 select rdq.submit('q', 'h', 'c1', lane => 'c', dedupe_key => 'k', task_id => 'ffffffff-0000-4000-8000-000000000000');
 select pg_temp.start(), pg_temp.fail('c1', 'PERMANENT'), pg_temp.send('c2', 'k'), pg_temp.start();
 select rdq.start_run('redrive', '{"queue": "q", "lane": "c"}', '{"slow_start": false}');

@@ -149,6 +149,7 @@ def test_a_fork_neither_uses_nor_closes_the_connection_of_its_parent(database, d
 
 
 def test_a_submit_that_waits_for_a_key_does_not_hold_up_the_holder(database, db, connect):
+    db.execute("""select rdq.alter_queue('q', '{"dedupe_while": "live"}')""")
     with ThreadPoolExecutor() as threads, connect(autocommit=False) as request:
         holder = submit(request, "q", "h", 1, dedupe_key="k")
         waiting = threads.submit(submit, database, "q", "h", 1, dedupe_key="k")

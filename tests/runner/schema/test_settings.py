@@ -48,7 +48,9 @@ def test_through_the_upgrade_and_the_next_apply(installed_by, release_of, upgrad
         # psql keeps no records, so it runs the step again, as may migrate after it.
         run(STEP)
         after = dict(run(SETTINGS))
-        assert {queue: {key: after[queue][key] for key in before[queue]} for queue in before} == before
+        assert {
+            queue: {key: after[queue][key] for key in before[queue]} for queue in before
+        } == before
         joins = [joins_a_running_task(run, queue) for queue in ("plain", "search", "later")]
         assert joins == [True, False, False]
 

@@ -91,7 +91,8 @@ def test_nobody_shares_the_rights_or_the_queue_of_another(site: Site, api: Api) 
 
 @pytest.mark.parametrize("option", ["task_id", "dedupe_key"])
 def test_nobody_waits_for_the_lock_that_another_needs(site: Site, api: Api, option: str) -> None:
-    token, queue, held = site.token(site.role("producer")), site.queue(), str(uuid4())
+    token, held = site.token(site.role("producer")), str(uuid4())
+    queue = site.queue(dedupe_while="live")
     requests = [submit(token, queue, "x", **{option: held}), submit(token, queue, "y")]
     with ThreadPoolExecutor() as threads, site.db.transaction():
         site.value(f"select rdq.submit(%s, 'h', 'x', {option} => %s)", queue, held)

@@ -88,7 +88,7 @@ def test_a_task_keeps_all_that_was_submitted(stub, site, api):
     assert dict(seen.headers) == {"a": "b", "traceparent": parent}
     assert site.value("select payload from rdq.task where id = %s", done.task_id) == task["payload"]
     assert site.value("select detail from rdq.history(%s)", done.task_id) == {"a": "b"}
-    joined = call("Submit", queue=queue, task={"handler": "h", "dedupe_key": "d"})
+    joined = call("Submit", queue=queue, task={"handler": "h", "dedupe_key": "d", "run_at": later})
     assert (joined.task_id, joined.outcome) == (done.task_id, done.JOINED)
     wait_until(lambda: '"route": "rdq.v1.TaskService.GetTask", "status": "OK"' in api.log)
     assert "secret" not in api.log

@@ -281,6 +281,7 @@ def test_a_handler_beyond_its_lease_and_its_deadline_keeps_its_key(shift):
         as 'begin new.give_up_at := new.expires_at; return new; end';
         create trigger deadline before insert on rdq.lease
         for each row execute function public.pass_deadline()""")
+    shift.owner.alter(dedupe_while="live")
     task = shift.submit("slow", ", dedupe_key => 'k'")
     shift.hold()
     assert shift.submit("slow", ", dedupe_key => 'k'") == task

@@ -144,6 +144,9 @@ class Task:
     span: timedelta | None = None
     """From the first start to the deadline: a redrive extends the deadline by so much."""
     lane: str | None = None
+    handler: str = "h"
+    run_at: Window | None = None
+    """The first start that its producer has asked for."""
     passed: bool = False
     """Whether it is a dead letter that its lane will never wait for again."""
     withdrawn_in: int | None = None
@@ -231,6 +234,12 @@ class Task:
         """Whether a claim runs it, and does not bury it."""
         in_time = self.give_up is None or self.give_up.low > now.high
         return in_time and self.spent(settings) < self.budget(settings)
+
+    def starts_after(self, start: Window) -> bool:
+        """Whether it still waits for a first start that is later than this."""
+        if self.status != "PENDING" or self.run_at is None or self.due is None:
+            return False
+        return min(self.run_at.low, self.due.low) > start.high
 
     def takes_work(self, settings: Settings, now: Window) -> bool:
         """Whether it is live, and runs or can still run."""
@@ -329,18 +338,25 @@ class Model:
     def settings(self, task: Task) -> Settings:
         return self.queues[task.queue]
 
-    def holders(self, queue: str, key: str | None, now: Window) -> list[Task]:
-        """Return the tasks that a submit with a dedupe key may join."""
-        keyed = (t for t in self.tasks.values() if key and (t.queue, t.key) == (queue, key))
-        wanted = (task for task in keyed if not task.withdrawn)
+    def holders(
+        self, queue: str, work: Task, now: Window, handler: str | None = None
+    ) -> list[Task]:
+        """Return the tasks to which a submit or a redrive may leave this work."""
+        same, start = (queue, work.key, handler or work.handler), now.or_later(work.run_at)
+        keyed = (t for t in self.tasks.values() if t.key and (t.queue, t.key, t.handler) == same)
+        wanted = (task for task in keyed if not task.withdrawn and not task.starts_after(start))
         return [task for task in wanted if task.takes_work(self.queues[queue], now)]
 
     def is_awaited(self, letter: Task, target: str) -> bool:
         return target == letter.queue and self.blocks(letter)
 
-    def is_duplicate(self, letter: Task, target: str, now: Window) -> bool:
+    def is_duplicate(
+        self, letter: Task, target: str, now: Window, handler: str | None = None
+    ) -> bool:
         """Whether a dead letter stays dead because a holder of its key does its work."""
-        return bool(self.holders(target, letter.key, now)) and not self.is_awaited(letter, target)
+        return bool(self.holders(target, letter, now, handler)) and not self.is_awaited(
+            letter, target
+        )
 
     def key_is_in_use(self, task: Task) -> bool:
         """Whether the handler of another task with its dedupe key may be running."""

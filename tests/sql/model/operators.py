@@ -130,11 +130,12 @@ class Operators(World):
         if self.model.out_of_order(task, target):
             assert self.database.refusal(REDRIVE, *parameters) == "RD004"
             parameters = (*parameters[:-1], True)
-        if self.model.is_duplicate(task, target, Window(start, start)):
+        if self.model.is_duplicate(task, target, Window(start, start), to_handler):
             assert self.database.refusal(REDRIVE, *parameters) == "RD008"
         else:
             [(status, due_at, life)], now = self.database.timed(REDRIVE, *parameters)
             self.live_again(task, now, give_up, to_queue)
+            task.handler = to_handler or task.handler
             assert (status, life) == ("PENDING", task.life)
             assert now.low <= due_at <= now.high
             self.take_along([task])

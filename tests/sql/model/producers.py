@@ -88,13 +88,13 @@ class Producers(World):
         settings = self.model.queues[queue]
         error_class = None if error is None else error.get("class", "AMBIGUOUS")
         may_join = (error_class, settings.ambiguous_attempts) != ("AMBIGUOUS", 1)
-        if may_join and (holders := self.model.holders(queue, key, now)):
+        task = Task(task_id, queue, key, max_attempts, give_up, lane=lane, run_at=run_at)
+        if may_join and (holders := self.model.holders(queue, task, now)):
             assert task_id in [holder.id for holder in holders]
             return
         assert task_id == new_id
         if give_up is None and settings.give_up_after:
-            give_up = now.or_later(run_at) + settings.give_up_after
-        task = Task(task_id, queue, key, max_attempts, give_up, lane=lane)
+            task.give_up = now.or_later(run_at) + settings.give_up_after
         self.model.tasks[task_id] = task
         if error is None:
             task.wait(now.or_later(run_at))

@@ -310,7 +310,7 @@ class Workers(World):
         held = [
             task
             for task in self.model.with_status("DEAD", QUEUES)
-            if self.model.may_be_sent(task) and self.model.holders(task.queue, task.key, now)
+            if self.model.may_be_sent(task) and self.model.holders(task.queue, task, now)
         ]
         assert len(redriven) <= counts[2] <= len(redriven) + len(held)
         assert counts[:4] == (len(reclaimed), len(given_up), counts[2], len(purged))

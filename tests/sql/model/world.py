@@ -54,6 +54,7 @@ class World(RuleBasedStateMachine):
                     "vanish_limit": settings.vanish_limit,
                     "max_releases": settings.max_releases,
                     "jitter": settings.jitter,
+                    "dedupe_while": "live",  # test_last_change.py has the model of "waiting"
                     **IN_THE_DATABASE[queue],
                 },
             )

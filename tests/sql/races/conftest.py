@@ -12,6 +12,8 @@ from tests.sql.races.sessions import Session
 from tests.support.invariants import assert_conserved
 
 SETTINGS = {"backoff_base": 0, "jitter": 0, "max_attempts": 1000, "vanish_limit": 1000}
+# Only under "live" do producers compete for a key. The races of "waiting" set that themselves.
+LIVE = {"dedupe_while": "live"}
 
 OpenSession = Callable[[], Session]
 
@@ -24,7 +26,7 @@ def open_session(
 
     At the end of the test the tickets are counted: whatever it did, none is lost or doubled.
     """
-    db.execute("select rdq.create_queue('q', %s)", [Jsonb(SETTINGS)])
+    db.execute("select rdq.create_queue('q', %s)", [Jsonb(SETTINGS | LIVE)])
     sessions: list[Session] = []
     with ThreadPoolExecutor(max_workers=64) as threads:
 

@@ -155,3 +155,33 @@ def test_a_claim_with_an_old_snapshot_starts_no_second_task_of_a_key(first, seco
         assert second.claim_one().task_id == other
         first.claim()
     assert first.status(task) == "PENDING"
+
+
+def test_under_live_concurrent_submits_store_one_task_for_each_handler(first, second, open_session):
+    third = open_session()
+    reminder = first.submit("key", handler="remind")
+    with second.transaction():
+        refund = second.submit("key", handler="refund")
+        assert first.submit("key", handler="remind") == reminder
+        repeat = third.start(third.submit, "key", handler="refund")
+        repeat.wait_until_blocked_by(second)
+    assert repeat.result() == refund != reminder
+
+
+@BOTH
+@LEVELS
+def test_a_submit_joins_its_own_handler_while_another_of_its_key_runs(
+    first, second, dedupe_while, level
+):
+    first.alter(dedupe_while=dedupe_while)
+    reminder = first.submit("key", handler="remind")
+    [claim] = first.claim()
+    with second.transaction():
+        second.execute(f"set transaction isolation level {level}")
+        refund = second.submit("key", handler="refund")
+    with second.transaction():
+        second.execute(f"set transaction isolation level {level}")
+        assert second.submit("key", handler="refund") == refund != reminder
+        first.complete(claim)
+        assert claimed(first) == []
+    assert claimed(first) == [refund]

@@ -35,6 +35,7 @@ def a_task_that_waits_with_one_counts_as_running(q: SimulatedQueue) -> None:
     q.start("old", dedupe_key="k")
     q.save("old", 60)
     q.fail("old")
+    q.alter(dedupe_while="live")
     assert q.submit("joins a live task", dedupe_key="k") == "old"
     q.alter(dedupe_while="waiting")
     assert q.submit("new", dedupe_key="k") == "new"

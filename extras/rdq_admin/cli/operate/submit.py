@@ -49,7 +49,7 @@ _NOT_NEW: Final = {
 @click.option("--run-at", type=future, metavar="TIME", help="Earliest start: 'in 5m'.")
 @click.option("--give-up-at", type=future, metavar="TIME", help="Deadline for the last attempt.")
 @click.option("--max-attempts", type=click.IntRange(1, 10_000), help="Instead of the queue's.")
-@click.option("--dedupe-key", help="Submit nothing if a live task has this key.")
+@click.option("--dedupe-key", help="Submit nothing if a task of the handler waits with this key.")
 @click.option("--task-id", type=whole_id, metavar="ID", help="Makes the command safe to repeat.")
 @click.option("--handler-version", help="Version of the handler that the task is for.")
 def submit(
