@@ -29,7 +29,15 @@ from rdq_runner.tasks import hooks
 from rdq_runner.tasks.attempts import outcome_of
 from rdq_runner.tasks.calls import call, call_async
 from rdq_runner.tasks.leases import Lease
-from rdq_runner.tasks.outcomes import Committed, Failure, Outcome, Permanent, Release, describe
+from rdq_runner.tasks.outcomes import (
+    UNSENT,
+    Committed,
+    Failure,
+    Outcome,
+    Permanent,
+    Release,
+    describe,
+)
 from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.shortages import handed_back
 from rdq_runner.text import storable
@@ -321,12 +329,12 @@ def _failed(
     if session_end and _only_finds_it_lost(error):
         reason = describe(session_end)
         outcome = replace(outcome, type=reason.type, message=reason.message)
-    # A lost connection is TRANSIENT, because its transaction was rolled back. There is one
-    # exception: the commit succeeded and only its answer was lost. Then the task is completed, and
-    # this report is stale.
+    # A lost connection is like one that was never made: its transaction was rolled back, but the
+    # handler may have had an effect elsewhere. If the commit succeeded and only its answer was
+    # lost, the task is completed, and this report is stale.
     is_lost = issubclass(type(_unwrapped(error)), psycopg.OperationalError)
     if outcome.error_class is None and is_lost:
-        return replace(outcome, error_class="TRANSIENT")
+        return replace(outcome, chains=[[{"type": outcome.type}, UNSENT]], raised=None)
     return outcome
 
 

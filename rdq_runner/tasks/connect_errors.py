@@ -1,8 +1,8 @@
 """Recognizes a connection that was never made, however a library has wrapped the error.
 
-Only that proves that no request was sent. So an exception counts if everything that it wraps is
-such a failure, and if it did not arise after a redirect or a retry of a request, or while another
-failure of one was being handled. A certificate that the client has rejected proves the same.
+An exception counts if everything that it wraps is such a failure, and if it did not arise while the
+failure of a request was being handled. A certificate that the client has rejected counts too. That
+says nothing of what the handler or its client did before, so the database decides what follows.
 """
 
 import asyncio
@@ -10,7 +10,7 @@ import errno
 import re
 import socket
 import ssl
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator
 from traceback import walk_tb
 from types import FrameType
 from typing import Any, Final
@@ -20,6 +20,7 @@ _CONNECT_TIMEOUTS: Final = frozenset(
     {
         "aiohttp.client_exceptions.ConnectionTimeoutError",
         "httpx.ConnectTimeout",
+        "httpx2.ConnectTimeout",
         "psycopg.errors.ConnectionTimeout",
         "urllib3.exceptions.ConnectTimeoutError",
     }
@@ -62,7 +63,7 @@ def links(error: BaseException, connecting: bool = False) -> list[BaseException]
     """
     wrapped = _wrapped(error)
     connecting = connecting or _is_failed_connect(error)
-    if not (wrapped or connecting) or _follows_a_request(error):
+    if not (wrapped or connecting):
         return []
     if id(error.__context__) not in map(id, wrapped) and not _is_harmless(error.__context__):
         return []
@@ -90,8 +91,7 @@ def is_rejected_certificate(error: BaseException) -> bool:
     if not (is_rejection or (wrapped and all(map(is_rejected_certificate, wrapped)))):
         return False
     earlier = error.__context__
-    is_first = id(earlier) in map(id, wrapped) or _is_harmless(earlier)
-    return is_first and not _follows_a_request(error)
+    return id(earlier) in map(id, wrapped) or _is_harmless(earlier)
 
 
 def lacks_ipv6(error: OSError) -> bool:
@@ -156,47 +156,6 @@ def _is_out_of_reach(error: BaseException) -> bool:
     if isinstance(error, OSError) and error.errno == errno.EADDRNOTAVAIL:
         return lacks_ipv6(error)
     return isinstance(error, TimeoutError) or getattr(error, "errno", None) in _NO_ROUTE
-
-
-def _follows_a_request(error: BaseException) -> bool:
-    return any(
-        _REPEATERS[name](frame.f_locals) for name, frame in _calls(error) if name in _REPEATERS
-    )
-
-
-def _urllib3_has_sent(names: Mapping[str, Any]) -> bool:
-    # It derives every failure to connect from this class. A try that was answered has no error.
-    return any(
-        "ConnectTimeoutError" not in [base.__name__ for base in type(each.error).__mro__]
-        and not any(isinstance(inner, ssl.SSLCertVerificationError) for inner in _args(each.error))
-        for each in getattr(names.get("retries"), "history", ())
-    )
-
-
-def _args(error: BaseException | None) -> tuple[object, ...]:
-    return () if error is None else error.args
-
-
-def _aiohttp_has_sent(names: Mapping[str, Any]) -> bool:
-    # It repeats an idempotent request once if the connection breaks, and then clears this flag.
-    may_repeat = getattr(names.get("self"), "_retry_connection", False) and (
-        names.get("method") in ("GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELETE")
-    )
-    return bool(
-        names.get("history") or (may_repeat and names.get("retry_persistent_connection") is False)
-    )
-
-
-# The functions that follow redirects or retry, each with a test of its variables for an earlier
-# request. No client says in its exception that there was one.
-_REPEATERS: Final[dict[str, Callable[[Mapping[str, Any]], object]]] = {
-    "aiohttp.client._request": _aiohttp_has_sent,
-    "httpx._client._send_handling_redirects": lambda names: names.get("history"),
-    "requests.sessions.resolve_redirects": lambda names: names.get("url"),
-    "urllib.request.http_error_302": lambda names: names.get("newurl"),
-    "urllib3.connectionpool.urlopen": _urllib3_has_sent,
-    "urllib3.poolmanager.urlopen": lambda names: names.get("redirect_location"),
-}
 
 
 def _calls(error: BaseException) -> Iterator[tuple[str, FrameType]]:

@@ -73,6 +73,7 @@ def _of_urllib(error: Any) -> tuple[bytes, bool]:
 _CLIENTS: Final[Mapping[str, tuple[Callable[[Any], Any], Callable[[Any], tuple[bytes, bool]]]]] = {
     "aiohttp.ClientResponseError": (attrgetter("status", "headers"), _of_aiohttp),
     "httpx.HTTPStatusError": (attrgetter("response.status_code", "response.headers"), _of_httpx),
+    "httpx2.HTTPStatusError": (attrgetter("response.status_code", "response.headers"), _of_httpx),
     "requests.HTTPError": (attrgetter("response.status_code", "response.headers"), _of_requests),
     "urllib.HTTPError": (attrgetter("code", "headers"), _of_urllib),
 }

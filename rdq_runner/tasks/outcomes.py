@@ -8,9 +8,9 @@ The class of an error decides what happens next:
   ``ambiguous_attempts`` limits how often that may happen to a task.
 
 A handler states the class by raising `Transient`, `Permanent` or `Ambiguous`, or in the mapping
-that it is registered with. Some builtin exceptions have a class here too (see `_BUILTIN`), and a
-connection that was never made is TRANSIENT (see `connect_errors`). For all other exceptions the
-rules of the queue decide, in the database.
+that it is registered with. Some builtin exceptions have a class here too (see `_BUILTIN`). For all
+other exceptions the database decides. A connection that was never made (see `connect_errors`) goes
+there as a fact and not as a class, because the handler may have had an effect before it.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -29,7 +29,7 @@ ErrorClass = Literal["TRANSIENT", "PERMANENT", "AMBIGUOUS"]
 
 TIMED_OUT: Final = "rdq_runner.TimedOut"
 UNSENT: Final[Json] = {"unsent": True}
-"""The last link of a chain whose request was never sent."""
+"""The last link of a chain that is a failure to connect."""
 
 _TYPE_BYTES: Final = 255
 _MOST_CAUSES: Final = 100
@@ -45,16 +45,17 @@ class HandlerError(Exception):
     1. It is one of these three.
     2. It is an HTTP error, and the handler has ``http_errors``.
     3. The handler lists it, or a base class, in ``errors``.
-    4. A connection that was never made is ``TRANSIENT``: it was refused, found no host or route, or
-       timed out while connecting. A connection that broke is ``AMBIGUOUS``.
+    4. A connection that broke is ``AMBIGUOUS``.
     5. One of the queue's ``error_rules`` matches it.
-    6. A certificate that the client has rejected is ``TRANSIENT``. Anything else is ``AMBIGUOUS``,
-       including ``TimeoutError``, ``SystemExit`` and ``MemoryError``.
+    6. A connection that was never made is ``TRANSIENT``: it was refused, found no host or route,
+       timed out while connecting, or the client rejected the certificate.
+    7. Anything else is ``AMBIGUOUS``, including ``TimeoutError``, ``SystemExit`` and
+       ``MemoryError``.
 
     Failed connects and HTTP statuses are also recognized inside a library's exceptions and behind
-    ``raise … from``. A failed connect after a redirect, or in a client's own retry, is left to the
-    queue's rules, because a request was sent. The runner cannot know whether an earlier call of
-    your handler had an effect, so raise `Ambiguous` if that matters.
+    ``raise … from``. rdq cannot know what a handler or its client did before a connect failed. So
+    where ``ambiguous_attempts``, or a task's or handler's own ``max_attempts``, is 1, rule 6 gives
+    no retry. Say by one of the other rules where a retry is safe.
 
     A failure that is ``AMBIGUOUS`` only by default is *busy* if the exception, or one that it was
     raised from, says that the other side has not done the work, as a 429 or a deadlock does. That
@@ -153,9 +154,14 @@ class CheckpointRefused(Permanent):
 class Cancelled(Exception):
     """Raise this in a handler that stops because of `Task.cancelled`.
 
-    The task is handed back, which costs it no attempt. If the task is not cancelled, this is an
-    ordinary failure.
+    The task is handed back, which costs it no attempt. Where a call must not be repeated, as with
+    an ``ambiguous_attempts`` of 1, it becomes a dead letter. If the task is not cancelled, this is
+    an ordinary failure.
     """
+
+
+class Unfinished(Cancelled):
+    """A handler has returned after it was told to stop, so it may have left work undone."""
 
 
 class Snooze(Exception):
@@ -260,6 +266,14 @@ class Failure:
     error: BaseException | None = field(default=None, repr=False, compare=False)
     notes: dict[str, str | None] | None = field(default=None, repr=False, compare=False)
 
+    @property
+    def is_unsent(self) -> bool:
+        """Whether it is a failure to connect, beside which there are at most TRANSIENT ones."""
+        if self.error_class or not isinstance(self.chains, list):
+            return False
+        doubtful = [chain for chain in self.chains if chain != [{"class": "TRANSIENT"}]]
+        return bool(doubtful) and all(isinstance(c, list) and UNSENT in c for c in doubtful)
+
     def document(self) -> dict[str, Json]:
         """Return the failure in the form that ``rdq.report`` takes. What is None is left out."""
         fields: dict[str, Json] = {
@@ -285,6 +299,7 @@ class Failure:
             kind,
             error_class=self.error_class,
             still_running=self.still_running,
+            chains=[[{"type": kind}, UNSENT]] if self.is_unsent else None,
             error=self.error,
             notes=self.notes,
         )
@@ -353,7 +368,7 @@ def describe(
     )
     if failure.error_class is None:
         failure.chains = _or(None, _chains, error, errors)
-        if _or(False, raised.may_be_in, error):
+        if not failure.is_unsent and _or(False, raised.may_be_in, error):
             failure.raised = raised_by(error, errors, statuses)
     failure.hints = _or(None, _hints, error)
     if issubclass(type(error), (HandlerError, BaseExceptionGroup)):
@@ -409,7 +424,8 @@ def chain(error: BaseException, member: BaseException, errors: Classes) -> list[
 
 
 def _is_unsent(error: BaseException) -> bool:
-    # The database makes this TRANSIENT, and not `classify`, so that the queue's rules come first.
+    if _or(None, connect_errors.links, error):
+        return True
     return _or(False, connect_errors.is_rejected_certificate, error)
 
 
@@ -472,8 +488,8 @@ def classify(error: BaseException, errors: Classes = MappingProxyType({})) -> Er
     if own := by_handler or _nearest(kind, _BUILTIN):
         return own
     if links := connect_errors.links(error):
-        classes = [_nearest(type(link), errors, _RAISED, _BUILTIN) or "TRANSIENT" for link in links]
-        return strictest(classes)
+        named = [_nearest(type(link), errors, _RAISED, _BUILTIN) for link in links]
+        return strictest([each for each in named if each] or [None])
     if not issubclass(kind, URLError):
         return None
     reason: Any = getattr(error, "reason", None)

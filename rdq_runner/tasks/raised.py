@@ -112,7 +112,7 @@ def _links(
 ) -> tuple[list[Json], BaseExceptionGroup[BaseException] | None]:
     """Return what an error and its causes say, and the group that they lead to, if any.
 
-    :param may_be_unsent: look for a failed connect. Alone, that is TRANSIENT and does not get here.
+    :param may_be_unsent: look for a failed connect. Alone, that does not get here.
     """
     links: list[Json] = []
     for _ in range(_MOST_LINKS):

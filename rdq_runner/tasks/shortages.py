@@ -8,8 +8,8 @@ import errno
 import random
 from typing import Final
 
-from rdq_runner.tasks.connect_errors import lacks_ipv6
-from rdq_runner.tasks.outcomes import Cancelled, Release, classify
+from rdq_runner.tasks.connect_errors import lacks_ipv6, links
+from rdq_runner.tasks.outcomes import Cancelled, ErrorClass, Release, classify
 
 RETRY_SECONDS: Final = 10.0
 NO_THREAD: Final = "the runner's process is short of something: threads"
@@ -51,9 +51,13 @@ def shortage(error: BaseException) -> str | None:
 def _leaves_doubt(error: BaseException | None) -> bool:
     if error is None:
         return False
-    if isinstance(error, TimeoutError | ConnectionError) and classify(error) != "TRANSIENT":
+    if isinstance(error, TimeoutError | ConnectionError) and _class_of(error) != "TRANSIENT":
         return True
     return _leaves_doubt(error.__context__ or error.__cause__)
+
+
+def _class_of(error: BaseException) -> ErrorClass | None:
+    return classify(error) or ("TRANSIENT" if links(error) else None)
 
 
 def _shortage(error: object) -> str | None:
@@ -77,4 +81,4 @@ def _shortage(error: object) -> str | None:
     # that has a class of its own is different: it may come from something else that the handler
     # tried after the shortage.
     context = error.__context__
-    return _shortage(context) if context is not None and classify(error) is None else None
+    return _shortage(context) if context is not None and _class_of(error) is None else None

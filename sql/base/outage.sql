@@ -111,8 +111,8 @@ begin
     or name in (
       -- Go's HTTP client says this if the server hangs up while the request is being written.
       'net.ErrClosed',
-      'httpx.ReadError', 'httpx.WriteError', 'io.EOF', 'io.ErrUnexpectedEOF', 'java.io.EOFException', 'psycopg.OperationalError',
-      'psycopg2.OperationalError'
+      'httpx.ReadError', 'httpx.WriteError', 'httpx2.ReadError', 'httpx2.WriteError', 'io.EOF', 'io.ErrUnexpectedEOF',
+      'java.io.EOFException', 'psycopg.OperationalError', 'psycopg2.OperationalError'
     )
     -- The errno names for these, such as ECONNRESET, and for a disk that is full or read-only.
     or own ~ '^E(CONN[A-Z]+|PIPE|TIMEDOUT|SOCKET|HOSTUNREACH|NETUNREACH|NOSPC|ROFS)$'

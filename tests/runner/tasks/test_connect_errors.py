@@ -1,10 +1,9 @@
-"""A refused connection is TRANSIENT in any wrapping, unless a request may have been sent."""
+"""A refused connection is known in any wrapping, and reported as a fact and not as a class."""
 
 import asyncio
 import errno
 import http.client
 import os
-import re
 import socket
 import struct
 import threading
@@ -14,6 +13,7 @@ from contextlib import closing
 import aiohttp
 import asyncpg
 import httpx
+import httpx2
 import psycopg
 import psycopg2
 import pytest
@@ -52,6 +52,9 @@ HTTP = {
     "requests": lambda port, s=LONGEST_SECONDS: requests.post(f"http://{HOST}:{port}", timeout=s),
     "httpx": lambda port, s=LONGEST_SECONDS: httpx.post(
         f"http://{HOST}:{port}", timeout=s, follow_redirects=True
+    ),
+    "httpx2": lambda port, s=LONGEST_SECONDS: httpx2.post(
+        f"http://{HOST}:{port}", timeout=s, verify=False
     ),
     "async httpx": lambda port, s=LONGEST_SECONDS: asyncio.run(with_async_httpx(port, s)),
     "aiohttp": lambda port, s=LONGEST_SECONDS: asyncio.run(with_aiohttp(port, s)),
@@ -126,7 +129,9 @@ def raised(first, then=None):
 
 
 def class_of(error, errors=None):
-    return describe(error, errors or {}).error_class
+    failure = describe(error, errors or {})
+    assert failure.minimal().is_unsent == failure.is_unsent
+    return "unsent" if failure.is_unsent else failure.error_class
 
 
 def caused(error, cause):
@@ -135,17 +140,15 @@ def caused(error, cause):
 
 
 @pytest.mark.parametrize("client", CLIENTS)
-def test_a_refused_connection_is_transient_with_every_client(client, closed):
+def test_a_refused_connection_is_unsent_with_every_client(client, closed):
     error = raised(lambda: CLIENTS[client](closed))
-    assert class_of(error) == "TRANSIENT"
-    assert class_of(ExceptionGroup("g", [caused(RuntimeError(), error)])) == "TRANSIENT"
+    assert class_of(error) == "unsent"
+    assert class_of(ExceptionGroup("g", [caused(RuntimeError(), error)])) == "unsent"
 
 
 @pytest.mark.parametrize("client", [*HTTP, "psycopg", "asyncpg"])
 @pytest.mark.parametrize("addresses", [[], ["127.0.0.1", "127.0.0.2"]], ids=["none", "two"])
-def test_a_name_without_an_address_that_answers_is_transient(
-    client, addresses, closed, monkeypatch
-):
+def test_a_name_without_an_address_that_answers_is_unsent(client, addresses, closed, monkeypatch):
     def look_up(host, port, *_, **__):
         if not addresses:
             raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
@@ -155,75 +158,24 @@ def test_a_name_without_an_address_that_answers_is_transient(
     monkeypatch.setitem(globals(), "HOST", "localhost")
     with socket.socket() as second:
         second.bind(("127.0.0.2", closed))
-        assert class_of(raised(lambda: CLIENTS[client](closed))) == "TRANSIENT"
+        assert class_of(raised(lambda: CLIENTS[client](closed))) == "unsent"
 
 
 @pytest.mark.parametrize("client", HTTP)
-def test_a_connect_that_times_out_is_transient(client, full):
-    assert class_of(raised(lambda: HTTP[client](full, 0.2))) == "TRANSIENT"
+def test_a_connect_that_times_out_is_unsent(client, full):
+    assert class_of(raised(lambda: HTTP[client](full, 0.2))) == "unsent"
 
 
 @pytest.mark.parametrize("client", HTTP)
-def test_a_timeout_of_the_answer_is_not_transient(client, silent):
+def test_a_timeout_of_the_answer_is_not_unsent(client, silent):
     assert class_of(raised(lambda: HTTP[client](silent, 0.3))) is None
 
 
-def test_a_timeout_around_several_requests_is_not_transient_because_one_was_connecting(full):
+def test_a_timeout_around_several_requests_is_not_unsent_because_one_was_connecting(full):
     async def both():
         await asyncio.wait_for(asyncio.gather(asyncio.sleep(60), with_aiohttp(full)), 0.1)
 
     assert class_of(raised(lambda: asyncio.run(both()))) is None
-
-
-@pytest.mark.parametrize("client", [name for name in HTTP if name != "http.client"])
-def test_a_refusal_after_a_redirect_is_not_transient(client, closed):
-    def serve():
-        with server.accept()[0] as peer:
-            peer.recv(65536)
-            head = f"HTTP/1.1 303 Done\r\nLocation: http://{HOST}:{closed}\r\nContent-Length: 0"
-            peer.sendall(f"{head}\r\nConnection: close\r\n\r\n".encode())
-            peer.recv(1)
-
-    with socket.create_server((HOST, 0)) as server:
-        threading.Thread(target=serve, daemon=True).start()
-        error = raised(lambda: HTTP[client](server.getsockname()[1]))
-    assert re.search("Connection ?refused|attempts failed", describe(error).stack, re.I)
-    assert class_of(error) is None
-
-
-async def put_with_aiohttp(url):
-    async with aiohttp.ClientSession() as session:
-        await session.put(url)
-
-
-def put_with_requests(url):
-    with requests.Session() as session:
-        session.mount("http://", requests.adapters.HTTPAdapter(max_retries=3))
-        session.put(url)
-
-
-@pytest.mark.parametrize(
-    "put",
-    [
-        lambda url: urllib3.request("PUT", url),
-        put_with_requests,
-        lambda url: asyncio.run(put_with_aiohttp(url)),
-    ],
-    ids=["urllib3", "requests", "aiohttp"],
-)
-def test_a_refused_retry_is_transient_only_if_no_try_has_connected(put, closed):
-    def take_one_request():
-        with server, server.accept()[0] as peer:
-            peer.recv(65536)
-            server.close()
-
-    server = socket.create_server((HOST, 0))
-    url = f"http://{HOST}:{server.getsockname()[1]}"
-    threading.Thread(target=take_one_request, daemon=True).start()
-    error = raised(lambda: put(url))
-    assert re.search("Connection ?refused", describe(error).stack, re.I)
-    assert class_of(error) is None
-    assert class_of(raised(lambda: put(f"http://{HOST}:{closed}"))) == "TRANSIENT"
 
 
 def without_ipv6(monkeypatch, number):
@@ -245,11 +197,11 @@ def without_ipv6(monkeypatch, number):
 
 @pytest.mark.parametrize("client", HTTP)
 @pytest.mark.parametrize("number", ["EADDRNOTAVAIL", "EAFNOSUPPORT", "ENETUNREACH"])
-def test_a_refusal_is_transient_and_no_shortage_without_ipv6(client, number, closed, monkeypatch):
+def test_a_refusal_is_unsent_and_no_shortage_without_ipv6(client, number, closed, monkeypatch):
     without_ipv6(monkeypatch, getattr(errno, number))
     monkeypatch.setitem(globals(), "HOST", "localhost")
     error = raised(lambda: HTTP[client](closed))
-    assert (class_of(error), shortage(error)) == ("TRANSIENT", None)
+    assert (class_of(error), shortage(error)) == ("unsent", None)
 
 
 @pytest.mark.parametrize("client", HTTP)
@@ -263,7 +215,7 @@ def test_a_lack_of_ports_is_a_shortage(client, closed, monkeypatch):
 
 @pytest.mark.parametrize("client", HTTP)
 @pytest.mark.parametrize("refused_first", [True, False])
-def test_a_refusal_before_or_after_a_request_that_was_sent_is_not_transient(
+def test_a_refusal_before_or_after_a_request_that_was_sent_is_not_unsent(
     client, closed, resetting, refused_first
 ):
     first, second = (closed, resetting) if refused_first else (resetting, closed)
@@ -275,14 +227,15 @@ def test_only_harmless_errors_may_come_before_a_refusal_and_none_after_it(closed
     def refuse():
         HTTP["requests"](closed)
 
-    assert class_of(raised(refuse, refuse)) == "TRANSIENT"
-    assert class_of(raised(lambda: {}["not cached"], refuse)) == "TRANSIENT"
+    assert class_of(raised(refuse, refuse)) == "unsent"
+    assert class_of(raised(lambda: {}["not cached"], refuse)) == "unsent"
     assert class_of(raised(refuse, lambda: 1 / 0)) is None
 
 
 def test_the_handler_has_the_last_word_on_every_link(closed):
     error = raised(lambda: HTTP["httpx"](closed))
     assert class_of(error, {ConnectionRefusedError: "PERMANENT"}) == "PERMANENT"
+    assert class_of(error, {ConnectionRefusedError: "TRANSIENT"}) == "TRANSIENT"
     assert class_of(error, {httpx.HTTPError: "AMBIGUOUS"}) == "AMBIGUOUS"
     assert class_of(caused(RuntimeError(), caused(Ambiguous(), error))) == "AMBIGUOUS"
 
@@ -290,14 +243,14 @@ def test_the_handler_has_the_last_word_on_every_link(closed):
 @pytest.mark.parametrize(
     ("other", "expected"),
     [
-        (socket.gaierror(), "TRANSIENT"),
-        (OSError(errno.ENETUNREACH, "no IPv6"), "TRANSIENT"),
+        (socket.gaierror(), "unsent"),
+        (OSError(errno.ENETUNREACH, "no IPv6"), "unsent"),
         (ConnectionResetError(), None),
         (TimeoutError(), None),
     ],
     ids=repr,
 )
-def test_a_wrapped_group_is_transient_if_no_member_has_connected(other, expected):
+def test_a_wrapped_group_is_unsent_if_no_member_has_connected(other, expected):
     group = ExceptionGroup("g", [ConnectionRefusedError(), other])
     assert class_of(caused(OSError("All connection attempts failed"), group)) == expected
 

@@ -14,6 +14,7 @@ from uuid import uuid4
 
 import aiohttp
 import httpx
+import httpx2
 import pytest
 import requests
 from psycopg.rows import namedtuple_row
@@ -60,6 +61,10 @@ def with_httpx(url):
     httpx.get(url, verify=False, timeout=LONGEST_SECONDS).raise_for_status()
 
 
+def with_httpx2(url):
+    httpx2.get(url, verify=False, timeout=LONGEST_SECONDS).raise_for_status()
+
+
 def with_aiohttp(url):
     async def get():
         async with aiohttp.ClientSession() as session, session.get(url) as response:
@@ -76,7 +81,7 @@ def with_urllib(url):
         raise
 
 
-CLIENTS = [with_requests, with_httpx, with_aiohttp, with_urllib]
+CLIENTS = [with_requests, with_httpx, with_httpx2, with_aiohttp, with_urllib]
 
 
 @pytest.fixture
