@@ -13,8 +13,15 @@ from rdq_runner.producers import cancelled_calls
 from rdq_runner.producers.call_ids import Calling, new_id
 from rdq_runner.producers.guard import submit_failed, submit_failed_async
 from rdq_runner.producers.guarded_work import GuardedWork
-from rdq_runner.producers.handed import Handed, in_place_of_result
-from rdq_runner.producers.submit import JSON, TaskOptions, check_names, patience_of, with_unset
+from rdq_runner.producers.handed import Handed
+from rdq_runner.producers.submit import (
+    JSON,
+    Submission,
+    TaskOptions,
+    check_names,
+    patience_of,
+    with_unset,
+)
 from rdq_runner.tasks.arguments import TypedArguments
 from rdq_runner.tasks.calls import not_run, unless_snooze
 from rdq_runner.tasks.outcomes import Failure
@@ -24,8 +31,8 @@ from rdq_runner.tasks.task import Task
 class GuardedFunction[**P, R](Protocol):
     """What `Handlers.function` makes of a function.
 
-    A call returns the function's result, or `Handed` if it has failed and is now a task. If that
-    task cannot be stored, the call raises, as a `guard` does. So does a call that the function
+    A call returns the function's result, or a false `Handed` if it has failed and is now a task. If
+    that task cannot be stored, the call raises, as a `guard` does. So does a call that the function
     makes of itself in the same thread or asyncio task: only the outermost is stored.
     ``__wrapped__`` is the function without its guard: it has a `call_id`, and raises its errors.
     An async call that is cancelled is kept as a ``CANCELLED`` dead letter, and raises as usual.
@@ -87,22 +94,23 @@ class Calls:
         """Return the `GuardedFunction`. It is a real function, because frameworks inspect those."""
 
         def call(*args: Any, **kwargs: Any) -> object:
-            work = self._work(args, kwargs, its_id := self._new_id())
+            work = self._work(GuardedWork, args, kwargs, its_id := self._new_id())
             try:
                 with Calling(its_id):
                     result = unless_snooze(self.function(*args, **kwargs))
             except Exception as error:
                 if work.belongs_to_attempt() or self._is_recursive():
                     raise
-                if handed := submit_failed(self.connection, work, error, self.describe(error)):
-                    return in_place_of_result(handed, self.name)
-                raise
+                handed = submit_failed(self.connection, work, error, self.describe(error))
+                if handed is None:
+                    raise
+                return handed
             if inspect.iscoroutine(result):  # it would fail outside the guard
                 raise not_run(result)
             return result
 
         async def call_async(*args: Any, **kwargs: Any) -> object:
-            work = self._work(args, kwargs, its_id := self._new_id())
+            work = self._work(GuardedWork, args, kwargs, its_id := self._new_id())
             try:
                 with Calling(its_id):
                     return unless_snooze(await self.function(*args, **kwargs))
@@ -114,9 +122,10 @@ class Calls:
                 if work.belongs_to_attempt() or self._is_recursive():
                     raise
                 failure = self.describe(error)
-                if handed := await submit_failed_async(self.connection, work, error, failure):
-                    return in_place_of_result(handed, self.name)
-                raise
+                handed = await submit_failed_async(self.connection, work, error, failure)
+                if handed is None:
+                    raise
+                return handed
 
         guarded = wraps(self._unguarded())(call_async if self.is_async else call)
         vars(guarded).update(submit=self.submit, submit_async=self.submit_async, using=self.using)
@@ -141,11 +150,11 @@ class Calls:
 
     def submit(self, connection: object, /, *args: Any, **kwargs: Any) -> UUID:
         """See `GuardedFunction.submit`."""
-        return self._work(args, kwargs).send(connection)
+        return self._work(Submission, args, kwargs).send(connection)
 
     async def submit_async(self, connection: object, /, *args: Any, **kwargs: Any) -> UUID:
         """See `GuardedFunction.submit_async`."""
-        return await self._work(args, kwargs).send_async(connection)
+        return await self._work(Submission, args, kwargs).send_async(connection)
 
     def using(self, **options: Unpack[TaskOptions]) -> Any:
         """See `GuardedFunction.using`."""
@@ -175,10 +184,14 @@ class Calls:
         code = getattr(inspect.unwrap(self.function), "__code__", None)
         return any(frame.f_code is code for frame, _ in walk_stack(inspect.currentframe()))
 
-    def _work(
-        self, args: tuple[Any, ...], kwargs: dict[str, Any], its_id: UUID | str | None = None
-    ) -> GuardedWork:
+    def _work[S: Submission](
+        self,
+        kind: type[S],
+        args: tuple[Any, ...],
+        kwargs: dict[str, Any],
+        its_id: UUID | str | None = None,
+    ) -> S:
         payload, unset = self.arguments.written(args, kwargs)
         options: TaskOptions = {"content_type": JSON, "task_id": its_id, **self.options}
         options["headers"] = with_unset(options.get("headers"), unset)
-        return GuardedWork(self.queue, self.name, payload, options)
+        return kind(self.queue, self.name, payload, options)

@@ -23,7 +23,7 @@ from typing import Any, Final, Unpack, cast
 
 from rdq_runner.producers.connections import async_sender, sender
 from rdq_runner.producers.guarded_work import GuardedWork, check_route
-from rdq_runner.producers.handed import Handed, in_place_of_result
+from rdq_runner.producers.handed import Handed, as_state
 from rdq_runner.producers.outage_errors import is_pool_timeout
 from rdq_runner.producers.submit import NewCall, Payload, TaskOptions, check_names, patience_of
 from rdq_runner.tasks.calls import unless_snooze
@@ -35,6 +35,7 @@ from rdq_runner.text.storable import Json
 LONGEST_PAUSE_SECONDS: Final = 2.0
 """The longest pause between two calls in the process. Longer waits belong in the database."""
 
+_TRANSIENT_ATTEMPTS: Final = 2
 _ABORTED: Final = "25P02"
 
 
@@ -81,7 +82,8 @@ def guard(
     :param http_errors: as for a handler, let an HTTP error's status decide its class, obey its
         request to wait, and keep its body.
     :param options: options of the task, as for `submit`; its `error` is the exception.
-    :raises TypeError, ValueError: as `submit`, or for an invalid name; before the block runs.
+    :raises TypeError, ValueError: as `submit`, or for a name or an option that the database would
+        refuse; before the block runs.
     :raises Exception: if the task could not be submitted. The exception of the block is its
         ``__context__``.
     """
@@ -94,7 +96,7 @@ def guard(
         if submission.belongs_to_attempt():
             raise
         failure = _described(error, http_errors)
-        state.handed = submit_failed(connection, submission, error, failure)
+        state.handed = as_state(submit_failed(connection, submission, error, failure))
         if reraise or not state.handed:
             raise
 
@@ -120,7 +122,7 @@ async def guard_async(
         if submission.belongs_to_attempt():
             raise
         failure = _described(error, http_errors)
-        state.handed = await submit_failed_async(connection, submission, error, failure)
+        state.handed = as_state(await submit_failed_async(connection, submission, error, failure))
         if reraise or not state.handed:
             raise
 
@@ -131,13 +133,13 @@ def guarded[**P, R](
     handler: str,
     *,
     task: Callable[..., NewCall],
-    attempts: int = 2,
+    attempts: int | None = None,
     delay: float = 0.1,
     reraise: bool = False,
     http_errors: bool = False,
     wait_for_database: float | timedelta | None = None,
 ) -> Callable[[Callable[P, R]], Callable[P, R | Handed]]:
-    """Decorate a function: call it a few times, and if it still fails, submit a task::
+    """Decorate a function: if it fails, perhaps call it again, and then submit a task::
 
         @guarded(dsn, "payments", "charge", task=lambda order: {"payload": order})
         def charge(order: Order) -> Receipt: ...
@@ -150,16 +152,16 @@ def guarded[**P, R](
     records the last failure, as AMBIGUOUS if an earlier call may have had its effect. A `Snooze`
     ends the calls too, and delays the task, which still records a failure before it.
 
-    It also calls again after an AMBIGUOUS failure, whatever the queue's ``ambiguous_attempts``, and
-    it passes the same objects again. Use ``attempts=1`` or `guard` for work that must not be
-    repeated, and for a function that changes its arguments.
+    It passes the same objects again, so give ``attempts=1`` for a function that changes its
+    arguments.
 
     In the handler of the same work, the first exception passes through, and the queue retries.
 
     :param connection: as for `guard`.
     :param task: is called with the arguments of the call, and returns a dictionary with the
         ``payload`` and any of `TaskOptions`. It runs before the function can change its arguments.
-    :param attempts: how often to call the function, at most.
+    :param attempts: how often to call the function, at most, even after a call that may have had
+        its effect. Without it, there is a second call only after `Transient`.
     :param delay: seconds before the second call. The pause doubles before each further call, up to
         two seconds, and is shortened at random by up to a half.
     :param reraise: raise the last exception after the task was submitted, instead of returning
@@ -195,9 +197,9 @@ def guarded[**P, R](
                     pause = None if snooze_in(error) else retries.pause_after(failure)
                     if pause is None:
                         handed = submit_failed(connection, submission, error, failure, earlier)
-                        if reraise or not handed:
+                        if reraise or handed is None:
                             raise
-                        return in_place_of_result(handed, handler)
+                        return handed
                 time.sleep(pause)
 
         return call
@@ -211,7 +213,7 @@ def guarded_async[**P, R](
     handler: str,
     *,
     task: Callable[..., NewCall],
-    attempts: int = 2,
+    attempts: int | None = None,
     delay: float = 0.1,
     reraise: bool = False,
     http_errors: bool = False,
@@ -246,9 +248,9 @@ def guarded_async[**P, R](
                         handed = await submit_failed_async(
                             connection, submission, error, failure, earlier
                         )
-                        if reraise or not handed:
+                        if reraise or handed is None:
                             raise
-                        return in_place_of_result(handed, handler)
+                        return handed
                 await asyncio.sleep(pause)
 
         return call
@@ -259,41 +261,49 @@ def guarded_async[**P, R](
 class _Retries:
     """Decides whether a function is called again in the process, and after how long."""
 
-    def __init__(self, attempts: int, delay: float) -> None:
-        if attempts < 1:
+    def __init__(self, attempts: int | None, delay: float) -> None:
+        if attempts is not None and attempts < 1:
             raise ValueError(f"attempts must be at least 1; got {attempts}")
         if not 0 <= delay <= LONGEST_PAUSE_SECONDS:
             raise ValueError(f"delay must be 0 to {LONGEST_PAUSE_SECONDS:g} seconds; got {delay}")
-        self._left = attempts
+        self._left = attempts or _TRANSIENT_ATTEMPTS
+        self._repeats_doubtful = attempts is not None
         self._delay = delay
         self._earlier: set[ErrorClass | None] = set()
         self._raised: list[Json] = []
+        self._unsent: list[Json] = []
 
     def weighed(self, failure: Failure) -> Failure:
         """Return the failure of a call, as AMBIGUOUS if an earlier call may have had its effect.
 
-        It is busy only if each earlier call was busy too, or TRANSIENT.
+        It is busy only if each earlier call was busy too, or TRANSIENT. An earlier failure to
+        connect stays in its chains, because the database may take that for doubtful.
         """
-        own = failure.error_class
-        if own != "TRANSIENT":
+        own, is_unsent = failure.error_class, failure.is_unsent
+        if own != "TRANSIENT" and not is_unsent:
             members = failure.raised if isinstance(failure.raised, list) else [[]]
             self._raised += [each for each in members if each not in self._raised]
             failure.raised = failure.raised and [*self._raised]
         chains = failure.chains if isinstance(failure.chains, list) else []
-        unsent = [isinstance(chain, list) and UNSENT in chain for chain in chains]
-        if failure.is_answer or any(unsent):
+        unsent: list[Json] = [c for c in chains if isinstance(c, list) and UNSENT in c]
+        if failure.is_answer or unsent:
             chains += [[{"class": kind or "AMBIGUOUS"}] for kind in self._earlier]
         elif strictest([own, *self._earlier]) != own:
             failure.error_class = "AMBIGUOUS"
-        self._earlier.add("TRANSIENT" if unsent and all(unsent) else own)
+        if self._unsent and failure.error_class in ("TRANSIENT", None):
+            link: Json = {"class": own} if own else {"type": failure.type}
+            failure.error_class, failure.chains = None, [*(chains or [[link]]), *self._unsent]
+        self._unsent = self._unsent or unsent
+        self._earlier.add("TRANSIENT" if is_unsent else own)
         return failure
 
     def pause_after(self, failure: Failure) -> float | None:
         """Return the seconds to wait before the next call; None if there should be none."""
         self._left -= 1
         least = failure.retry_after or 0.0
-        is_last = not self._left or failure.is_answer or failure.error_class == "PERMANENT"
-        if is_last or least > LONGEST_PAUSE_SECONDS:
+        is_last = self._left <= 0 or failure.is_answer or failure.error_class == "PERMANENT"
+        may_repeat = self._repeats_doubtful or failure.error_class == "TRANSIENT"
+        if is_last or not may_repeat or least > LONGEST_PAUSE_SECONDS:
             return None
         longest, self._delay = self._delay, min(2 * self._delay, LONGEST_PAUSE_SECONDS)
         return max(least, longest * random.uniform(0.5, 1))

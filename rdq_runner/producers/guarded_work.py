@@ -11,11 +11,10 @@ The guards of the SDKs have the same rules and the same header.
 """
 
 import json
-import logging
-import re
 from typing import Final
 from uuid import UUID
 
+from rdq_runner.producers.option_checks import check_options
 from rdq_runner.producers.submit import (
     SNOOZED,
     Payload,
@@ -28,16 +27,12 @@ from rdq_runner.tasks.names import check_name
 from rdq_runner.tasks.outcomes import Failure, Snoozed
 from rdq_runner.tasks.running import current_task, is_child_of_runner, possible_tasks
 from rdq_runner.tasks.task import Task
-from rdq_runner.text.logs import LogThrottle, log
 
 HANDED_BY: Final = "rdq-handed-by"
 """The header that lists each ``queue/handler`` whose guard has led to a task."""
 
 POOL_SECONDS: Final = 30.0
 """How long a failed call waits for a pool without a limit. Its callers may hold the whole pool."""
-
-_UUID_DIGITS: Final = re.compile("[0-9a-f]{32}")
-_log_throttle: Final = LogThrottle()
 
 
 def check_route(queue: str, handler: str) -> None:
@@ -52,13 +47,7 @@ class GuardedWork(Submission):
     def __init__(self, queue: str, handler: str, payload: Payload, options: TaskOptions) -> None:
         check_route(queue, handler)
         super().__init__(queue, as_text("handler", handler), payload, options)
-        task_id = self._fields["task_id"]
-        self._id_digits = task_id and task_id.strip("{}").replace("-", "").lower()
-        # No error, because the application works for as long as its calls succeed.
-        is_wrong = task_id is not None and not _UUID_DIGITS.fullmatch(self._id_digits)
-        if is_wrong and _log_throttle.allows((queue, handler)):
-            hint = "a failed call cannot be stored; derive a UUID from your id with uuid.uuid5"
-            log(logging.WARNING, "task_id is not a UUID", queue=queue, handler=handler, hint=hint)
+        check_options(self._fields)
 
     def belongs_to_attempt(self) -> bool:
         """Whether a failure is that of an attempt in this process."""
@@ -90,7 +79,8 @@ class GuardedWork(Submission):
 
     def _is_work_of(self, task: Task) -> bool:
         is_same_place = self.queue == task.queue and self._fields["lane"] in (None, task.lane)
-        return self._id_digits == task.id.hex or (
+        its_id = self._fields["task_id"]
+        return (its_id is not None and UUID(its_id) == task.id) or (
             self.handler == task.handler
             and (is_same_place or task.redrive_count > 0)  # a redrive may have moved it
             and _is_same_payload(self._fields["payload"], task.payload)

@@ -1,41 +1,32 @@
 """What a caller gets when its failed call has become a task."""
 
-import logging
 from dataclasses import dataclass
-from typing import Final
 from uuid import UUID
 
-from rdq_runner.text.logs import log
 
-_warned: Final[set[str]] = set()
-
-
-class _Returned:
+class _Marked:
     # No field, so that it shows in no comparison, `repr` or `asdict`.
-    __slots__ = ("_returned_by",)
+    __slots__ = ("_is_state",)
 
 
 @dataclass(frozen=True, slots=True)
-class Handed(_Returned):
+class Handed(_Marked):
     """A failure or a `Snooze` that was submitted, and the id of its task.
 
-    It is true, so ``if pay(order): ship()`` would ship an unpaid order. Use ``isinstance`` on a
-    function's result. If you test that for truth, rdq logs a warning, once for each handler.
+    In place of a function's result it is false, so ``if pay(order): ship()`` ships no unpaid order.
+    ``isinstance`` tells it from a result that is false itself. As the ``state.handed`` of a `guard`
+    it is true, because that asks whether the call was stored.
     """
 
     task_id: UUID
     error: Exception
 
     def __bool__(self) -> bool:
-        handler = getattr(self, "_returned_by", None)
-        if handler and handler not in _warned:
-            _warned.add(handler)
-            hint = "Handed is true although the call has failed; use isinstance(result, Handed)"
-            log(logging.WARNING, "failed call tested for truth", handler=handler, hint=hint)
-        return True
+        return hasattr(self, "_is_state")
 
 
-def in_place_of_result(handed: Handed, handler: str) -> Handed:
-    """Mark it as what a function returns, which a caller may take for a success."""
-    object.__setattr__(handed, "_returned_by", handler)
+def as_state(handed: Handed | None) -> Handed | None:
+    """Mark it as the ``handed`` of a guarded block."""
+    if handed is not None:
+        object.__setattr__(handed, "_is_state", True)
     return handed

@@ -7,8 +7,9 @@ import ssl
 import traceback
 from collections.abc import Callable
 from contextlib import AbstractContextManager
+from datetime import UTC, datetime
 from typing import Any
-from uuid import UUID, uuid4
+from uuid import UUID
 
 import psycopg
 import pytest
@@ -18,12 +19,14 @@ from psycopg_pool import AsyncConnectionPool, ConnectionPool
 from rdq_runner import (
     Ambiguous,
     Handed,
+    Handlers,
     Permanent,
     Transient,
     guard,
     guard_async,
     guarded,
     guarded_async,
+    submit,
 )
 from tests.conftest import Connect
 from tests.runner.producers.conftest import Tasks
@@ -296,7 +299,9 @@ def test_asynchronous_functions_behave_the_same(database: str, tasks: Tasks) -> 
     async def consume() -> None:
         async with AsyncConnectionPool(database, min_size=1, open=False) as pool:
 
-            @guarded_async(pool.connection, "payments", "charge", task=payload, delay=0.01)
+            @guarded_async(
+                pool.connection, "payments", "charge", task=payload, attempts=2, delay=0.01
+            )
             async def charge(order: int) -> str:
                 calls.append(order)
                 if order:
@@ -387,7 +392,7 @@ def test_a_refusal_does_not_hide_that_an_earlier_call_may_have_had_its_effect(
 ) -> None:
     errors = [first, ConnectionRefusedError()]
 
-    @guarded(opener, "payments", "charge", task=lambda: {"payload": "x"}, delay=0)
+    @guarded(opener, "payments", "charge", task=lambda: {"payload": "x"}, attempts=2, delay=0)
     def charge() -> None:
         raise errors.pop(0)
 
@@ -410,7 +415,7 @@ def test_a_rejected_certificate_is_transient_only_if_no_earlier_call_was_sent(
 ) -> None:
     errors = [first, ssl.SSLCertVerificationError()]
 
-    @guarded(opener, "payments", "charge", task=lambda: {"payload": "x"}, delay=0)
+    @guarded(opener, "payments", "charge", task=lambda: {"payload": "x"}, attempts=2, delay=0)
     def charge() -> None:
         raise errors.pop(0)
 
@@ -430,25 +435,99 @@ def test_a_wrong_name_is_refused_at_once_without_a_connection(names: tuple[Any, 
             decorator(opener, *names, task=payload)
 
 
-@pytest.mark.parametrize(
-    "task_id",
-    [
-        *("1700000-0", 17, "", "orders-3-42", "g" * 32),
-        *(UUID(int=7), UUID(int=7).hex, f"{{{UUID(int=10)}}}".upper()),
+OPTIONS = {
+    "task_id": [
+        *("1700000-0", 17, "", "orders-3-42", "g" * 32, "-" + "0" * 32, "{" + "0" * 32),
+        *(UUID(int=7), UUID(int=8).hex, f"{{{UUID(int=10)}}}".upper(), "-".join(["abcd"] * 8)),
     ],
-)
-def test_a_call_that_succeeds_warns_once_of_an_id_that_the_database_would_reject(
-    task_id: Any, db: psycopg.Connection[Any], caplog: pytest.LogCaptureFixture
+    "max_attempts": [0, 1, 10_000, 10_001, "many"],
+    "dedupe_key": ["", "\0", "\ud800", "é" * 32_768, "é" * 32_769],
+    "lane": ["", "\0", "x" * 65_536, "x" * 65_537],
+    "handler_version": ["", "é" * 240, "x" * 241],
+    "content_type": ["", "é", "a/b\n", "x" * 240, "x" * 241],
+    "headers": [
+        *({"a": None}, {"rdq.a": ""}, {"a": "\0"}, {1: 2}),
+        *({"a": "x" * 16_375}, {"a": "x" * 16_376}),
+    ],
+    "give_up_at": [datetime(2000, 1, 1, tzinfo=UTC), datetime(9000, 1, 1, tzinfo=UTC)],
+}
+
+
+def test_a_guard_refuses_before_the_call_just_what_the_database_would(
+    db: Any, tasks: Tasks
 ) -> None:
-    try:
-        is_rejected = not db.execute("select %s::uuid", [str(task_id)])
-    except psycopg.DataError:
-        is_rejected = True
-    handler, calls = uuid4().hex, []
-    for call in range(2):
-        with guard(NOWHERE, "payments", handler, "x", task_id=task_id):
-            calls.append(call)
-    assert calls == [0, 1]
-    assert [record.rdq_event for record in caplog.records] == [
-        "task_id is not a UUID"
-    ] * is_rejected
+    def ways(options: Any) -> list[Callable[[], object]]:
+        def block() -> None:
+            with guard(NOWHERE, "payments", "h", "x", **options):
+                calls.append("block")
+
+        def call() -> None:
+            calls.append("call")
+
+        return [
+            block,
+            guarded(NOWHERE, "payments", "h", task=lambda: {"payload": "x", **options})(call),
+            Handlers().function("h", queue="payments", connection=NOWHERE)(call).using(**options),
+        ]
+
+    for name, values in OPTIONS.items():
+        for place, value in enumerate(values):
+            options: Any = {"delay": 1, name: value}
+            calls: list[str] = []
+            try:
+                submit(db, "payments", "h", "x", **options)
+            except psycopg.Error, UnicodeError:
+                for way in ways(options):
+                    with pytest.raises(ValueError, match=name):
+                        way()
+                assert calls == [], (name, place)
+            else:
+                for way in ways(options):
+                    way()
+                assert len(calls) == 3, (name, place)
+
+
+@pytest.mark.parametrize(
+    ("error", "count"),
+    [(TimeoutError(), 1), (Ambiguous(), 1), (ConnectionRefusedError(), 1), (Transient(), 2)],
+    ids=repr,
+)
+def test_without_a_number_of_attempts_only_a_transient_call_is_repeated(
+    database: str, tasks: Tasks, error: Exception, count: int
+) -> None:
+    calls = []
+
+    def charge(order: int) -> None:
+        calls.append(order)
+        raise error
+
+    async def charge_async(order: int) -> None:
+        charge(order)
+
+    options: Any = {"task": payload, "delay": 0}
+    guarded(database, "payments", "charge", **options)(charge)(1)
+    asyncio.run(guarded_async(database, "payments", "charge", **options)(charge_async)(2))
+    assert calls == [1] * count + [2] * count
+
+
+@pytest.mark.parametrize(
+    ("errors", "status"),
+    [
+        ([ConnectionRefusedError()], "DEAD"),
+        ([ConnectionRefusedError(), Transient()], "DEAD"),
+        ([Transient(), ConnectionRefusedError()], "DEAD"),
+        ([Transient(), Transient()], "PENDING"),
+    ],
+    ids=repr,
+)
+def test_a_failure_to_connect_in_any_call_ends_a_task_that_runs_once(
+    db: Any, tasks: Tasks, errors: list[Exception], status: str
+) -> None:
+    db.execute("""select rdq.alter_queue('payments', '{"ambiguous_attempts": 1}')""")
+    left = iter(errors)
+
+    @guarded(db, "payments", "charge", task=payload, attempts=len(errors), delay=0)
+    def charge(order: int) -> None:
+        raise next(left)
+
+    assert tasks.one(charge(1).task_id).status == status

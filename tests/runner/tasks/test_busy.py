@@ -90,7 +90,7 @@ def test_a_guard_and_a_plain_function_store_a_busy_failure(rdq, http_errors):
 def test_a_guarded_call_is_not_busy_if_an_earlier_one_is_in_doubt(rdq, first, is_busy):
     errors = iter([first, answer(429)])
 
-    @guarded(rdq.connection, "q", "h", task=lambda: {"payload": "x"}, delay=0)
+    @guarded(rdq.connection, "q", "h", task=lambda: {"payload": "x"}, attempts=2, delay=0)
     def charge():
         raise next(errors)
 

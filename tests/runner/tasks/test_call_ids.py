@@ -1,6 +1,7 @@
 """The limits of `call_id`, and what a caller learns. tests/calls has the promise itself."""
 
 import asyncio
+import copy
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import fields
 from uuid import uuid4, uuid5
@@ -93,7 +94,7 @@ def test_it_follows_its_call_through_asyncio_but_not_into_a_pool(handlers):
 
 @pytest.mark.parametrize("is_async", [False, True])
 @pytest.mark.parametrize("way", ["function", "guarded"])
-def test_handed_is_true_and_warns_once_in_place_of_a_result(rdq, handlers, caplog, way, is_async):
+def test_handed_is_false_in_place_of_a_result_and_true_as_a_state(rdq, handlers, way, is_async):
     def pay():
         raise Transient("declined")
 
@@ -111,7 +112,5 @@ def test_handed_is_true_and_warns_once_in_place_of_a_result(rdq, handlers, caplo
         decorate = (guarded_async if is_async else guarded)(rdq.dsn, "q", name, **options)
     call = decorate(pay_async if is_async else pay)
     results = [asyncio.run(call()) if is_async else call() for _ in range(2)]
-    assert "isinstance" not in caplog.text
-    assert all(results)
-    assert caplog.text.count("use isinstance(result, Handed)") == 1
+    assert not any([*results, copy.copy(results[0])])
     assert [field.name for field in fields(results[0])] == ["task_id", "error"]

@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import AsyncExitStack, nullcontext
+from datetime import datetime
 from functools import partial
 from uuid import uuid4
 
@@ -117,10 +118,12 @@ def test_the_callers_transaction_is_neither_committed_nor_ended(database, db, li
 
 
 def test_on_a_connection_of_asyncpg_a_refusal_aborts_no_transaction(database, db):
+    beyond_the_year_9999 = datetime.fromisoformat("9999-12-31T23:00-12:00")
+
     async def main():
         own = await asyncpg.connect(**for_asyncpg(database))
         async with own.transaction():
-            await times_out(Shop(own).charge.using(max_attempts=10**6)(7))
+            await times_out(Shop(own).charge.using(run_at=beyond_the_year_9999)(7))
             await times_out(Shop(own).charge(8))
         await own.close()
 
