@@ -76,7 +76,8 @@ class Handlers(Mapping[str, Handler]):
 
     An attempt succeeds when the handler returns, and fails when it raises. If it returns a future,
     or an async handler returns an awaitable, the result of that counts. If it returns a generator,
-    or a plain handler returns a coroutine, the attempt fails with a `TypeError`.
+    or a plain handler returns a coroutine, the attempt fails with a `TypeError`. If it returns
+    after it was told to stop, its task is handed back; see `Task.cancelled`.
 
     Any other return value is ignored. Each attempt has its own context variables. If a handler
     calls ``fork``, only the original process decides the outcome.
@@ -166,8 +167,9 @@ class Handlers(Mapping[str, Handler]):
           sequences and work on other connections.
         - The isolation level is read committed, unless you begin with ``set transaction isolation
           level``. Session settings are reset after each attempt.
-        - A broken connection is ``TRANSIENT``, because nothing of the work remains. If another
-          session has locked the task, the work is rolled back and the task released.
+        - A broken connection counts like one that was never made, so it is ``TRANSIENT``; see
+          `HandlerError`. If another session has locked the task, the work is rolled back and the
+          task released.
         - Set a `timeout`: statements may take any time while the lease is held, and a silently
           dropped connection looks like a slow statement.
 
@@ -204,8 +206,8 @@ class Handlers(Mapping[str, Handler]):
             ``AsyncSession`` or an ``async_sessionmaker``.
         :param errors: the error class, such as "PERMANENT", of exceptions that the handler raises.
             For an exception that is not listed, its nearest listed base class counts.
-        :param http_errors: class the HTTP errors of requests, httpx, aiohttp and urllib by their
-            status, as for callbacks, and obey a request to wait. Instead of True, give the
+        :param http_errors: class the HTTP errors of requests, httpx, httpx2, aiohttp and urllib by
+            their status, as for callbacks, and obey a request to wait. Instead of True, give the
             statuses that have another class, such as ``{404: "TRANSIENT"}``.
         :param version: the version of the handler. The queue's ``on_version_mismatch`` decides
             about a task that was submitted with another ``handler_version``.
@@ -362,8 +364,9 @@ class Handlers(Mapping[str, Handler]):
         you create the runner. Registering a hook again changes nothing.
 
         An exception that a hook raises fails the attempt, unless a transactional handler has
-        already committed. A hook cannot suppress an exception. It also sees a `Snooze`, so a hook
-        that reports errors should leave that out.
+        already committed. A hook cannot suppress an exception. It also sees a `Snooze`, and
+        `Cancelled` if the handler was told to stop, so a hook that reports errors should leave
+        those out.
 
         **In detail:**
 
@@ -395,9 +398,10 @@ class Handlers(Mapping[str, Handler]):
         **In detail:**
 
         - It runs at most once for an attempt, and not if the runner dies first or the database's
-          answer is lost. It does not run for a released task, a lost lease, or a death without a
-          report, as by a deadline or a cancel. `on_dead` is durable.
-        - After a `Snooze`, it runs only if the task has died, with the ``error_type`` ``SNOOZED``.
+          answer is lost. It does not run for a lost lease, or a death without a report, as by a
+          deadline or a cancel. `on_dead` is durable.
+        - After a `Snooze` or a release, it runs only if the task has died of it, with the
+          ``error_type`` ``SNOOZED`` or ``RELEASED``.
         - Hooks share one thread, in the order of their registration and outside those of `around`.
           While they are 1,000 attempts behind, the runner claims nothing. A runner that stops gives
           them its grace period, and up to ten seconds more.
@@ -478,6 +482,12 @@ def add_own_hooks(handlers: Handlers, *, outer: Hook, inner: Hook, after: AfterH
         handlers._inner_hooks += (inner,)
         handlers._after = (after, *handlers._after)
         handlers._apply_hooks()
+
+
+def add_first_hook(handlers: Handlers, hook: Hook) -> None:
+    """Make a hook the first of `Handlers.around`, whether or not it is registered."""
+    handlers._hooks = (hook, *(other for other in handlers._hooks if other is not hook))
+    handlers._apply_hooks()
 
 
 def after_hooks(handlers: Handlers) -> tuple[AfterHook, ...]:

@@ -19,6 +19,8 @@ from psycopg.conninfo import make_conninfo
 
 from rdq_runner.database.conninfo import renewable
 from rdq_runner.execution.threads import at_thread_end
+from rdq_runner.handlers import Handlers, add_first_hook, after_hooks
+from rdq_runner.tasks.reports import Report
 from rdq_runner.tasks.task import Task
 
 
@@ -49,7 +51,9 @@ def _dsn_now(alias: str) -> str:
 
 
 class ConnectionCleanup:
-    """A hook that treats the connections of an attempt as Django treats those of a request::
+    """A hook that treats the connections of an attempt as Django treats those of a request.
+
+    ``manage.py rdq`` and `register_tasks` make it the first hook. For a runner without them::
 
         handlers.around(ConnectionCleanup)
 
@@ -75,6 +79,17 @@ class ConnectionCleanup:
         await self._stack.aclose()
 
 
+def clean_up_connections(handlers: Handlers) -> None:
+    """Register `ConnectionCleanup` once, and outside the other hooks, which may query too."""
+    add_first_hook(handlers, ConnectionCleanup)
+    if after_hooks(handlers):  # they have a thread, and so connections, of their own
+        handlers.after(_close_after_hooks)
+
+
+def _close_after_hooks(task: Task, report: Report) -> None:
+    _close_old()
+
+
 def _close_with_thread() -> None:
     # Django leaves the connections of a thread that has ended to the garbage collector.
     if settings.configured:
@@ -96,5 +111,7 @@ def _close_all() -> None:
 
 
 def _idle() -> list[BaseDatabaseWrapper]:
+    if not settings.configured:  # as in a child process whose handler does not use Django
+        return []
     # A transaction around an attempt is that of a TestCase, which must survive it.
     return [each for each in connections.all(initialized_only=True) if not each.in_atomic_block]

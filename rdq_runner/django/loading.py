@@ -2,11 +2,13 @@
 
 import django
 
+from rdq_runner.django.databases import clean_up_connections
 from rdq_runner.handlers import Handlers, load
 
 
 def add_tasks(handlers: Handlers) -> None:
-    """Add the project's tasks, if its Django has any."""
+    """Add the project's tasks, if its Django has any, and the care for its connections."""
+    clean_up_connections(handlers)
     try:
         from rdq_runner.django.task_handlers import register_tasks
     except ImportError:  # before Django 6, a project without the backport has no tasks

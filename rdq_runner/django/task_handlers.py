@@ -17,7 +17,7 @@ from rdq_runner.django.backend import HANDLER_OPTIONS, Backend
 from rdq_runner.django.databases import ConnectionCleanup
 from rdq_runner.django.framework import SUCCESSFUL, framework, loaded, new_result, update
 from rdq_runner.django.return_values import keep_return_value
-from rdq_runner.handlers import Handlers
+from rdq_runner.handlers import Handlers, add_first_hook
 from rdq_runner.tasks.calls import unless_snooze
 from rdq_runner.tasks.reports import Report
 from rdq_runner.tasks.task import Task
@@ -44,7 +44,7 @@ def register_tasks(handlers: Handlers) -> Handlers:
             is_async = inspect.iscoroutinefunction(declared.func)
             register: Any = handlers.handler(name, **options)
             register(partial(_run_async if is_async else _run, handler))
-    handlers.around(ConnectionCleanup)
+    add_first_hook(handlers, ConnectionCleanup)
     handlers.after(_finish)
     return handlers
 
@@ -108,7 +108,7 @@ def _finish(task: Task, report: Report) -> None:
         return
     update(result, status=SUCCESSFUL, finished_at=timezone.now())
     if report.dead_reason:
-        if report.error_type == "SNOOZED":
+        if report.error_type in ("SNOOZED", "RELEASED"):
             error = results.death_error(report.dead_reason)
         else:
             error = results.task_error(report.error_type, report.message, report.stack)

@@ -24,14 +24,19 @@ import django
 
 django.setup()
 
+from contextlib import nullcontext
 from asgiref.sync import sync_to_async
 from django.contrib.contenttypes import models
 from django.db import connection
 from rdq_runner import Handlers
-from rdq_runner.django import ConnectionCleanup
 
 handlers = Handlers()
-handlers.around(ConnectionCleanup)
+
+@handlers.around
+def hook(task):
+    if task.handler != "coroutine":
+        query(task)
+    return nullcontext()
 
 @handlers.handler("thread")
 @handlers.handler("process", isolation="process")
