@@ -190,15 +190,19 @@ class Callbacks:
         task = asyncio.current_task()
         assert task, "a coroutine runs in a task"
         work.lease.interrupt = partial(self._loop.call_soon_threadsafe, task.cancel)
+        cancellation = work.lease.task.cancellation
         try:
+            cancellation.begin()  # for a runner that stops without this coroutine's word
             outcome = await self._exchange(work, exchange)
         except asyncio.CancelledError:
+            cancellation.has_begun = exchange.may_have_arrived
             self._finish(work.lease, _cut_off(work, exchange))
             raise
         except Exception as error:
             outcome = describe(error)
         finally:
             work.lease.interrupt = None
+        cancellation.has_begun = exchange.may_have_arrived
         self._finish(work.lease, outcome)
 
     async def _exchange(self, work: _Work, exchange: Exchange) -> Outcome:
@@ -338,7 +342,7 @@ def _not_resent(error: Exception, exchange: Exchange, timeout: float) -> Trouble
 
 
 def _cut_off(work: _Work, exchange: Exchange) -> Outcome:
-    if not (exchange.sent or exchange.stale):
+    if not exchange.may_have_arrived:
         return Release("shutdown")
     trouble = Trouble("shutdown", "the runner stopped before the answer came", "AMBIGUOUS")
     return _outcome(work, exchange, trouble)

@@ -110,6 +110,11 @@ class Exchange:
     reused: bool = False
     stale: "Exchange | None" = None
 
+    @property
+    def may_have_arrived(self) -> bool:
+        """Whether the receiver may have got a request of this attempt."""
+        return self.sent or self.stale is not None
+
     def start_over(self) -> None:
         """Put the request aside as `stale`, and make room for a second one."""
         self.stale = replace(self)

@@ -438,19 +438,28 @@ class Functions:
         )
 
     def release(
-        self, task_ids: list[UUID], claim_tokens: list[UUID], reason: str, delay: timedelta
-    ) -> set[UUID]:
-        """Hand tasks back, due again after `delay`; return the ids of those still held."""
+        self,
+        task_ids: list[UUID],
+        claim_tokens: list[UUID],
+        reason: str,
+        delay: timedelta,
+        *,
+        has_begun: bool = False,
+    ) -> dict[UUID, str | None]:
+        """Hand tasks back, due again after `delay`.
+
+        Return the ids of those still held, each with its dead reason if the release has ended it.
+        """
         rows = self._rows(
             """
-            select rdq.release(
+            select task_id, dead_reason from rdq.hand_back(
               task_ids => %b::uuid[], claim_tokens => %b::uuid[], reason => %s,
-              delay => %s::interval
+              delay => %s::interval, has_begun => %s
             )
             """,
-            [task_ids, claim_tokens, reason, delay],
+            [task_ids, claim_tokens, reason, delay, has_begun],
         )
-        return {task_id for (task_id,) in rows}
+        return dict(rows)
 
     def snooze(
         self,

@@ -145,7 +145,7 @@ class Child:
             context = contextvars.Context()
             outcome = context.run(_attempt, handlers[order.handler], task)
             store.close()
-            self._connection.send((task.id, task.attempt_no, outcome))
+            self._connection.send((task.id, task.attempt_no, outcome, cancellation.has_begun))
 
     def _read(self) -> None:
         cancellation = Cancellation()

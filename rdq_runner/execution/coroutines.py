@@ -99,6 +99,8 @@ class Coroutines:
         with self._lock:
             running = list(self._running.values())
         for attempt in running:
+            # A handler that swallows its CancelledError must not commit before the release.
+            attempt.lease.task.cancellation.note_told()
             if attempt.lease.outcome is None:
                 self._finish(attempt.lease, Release("shutdown"))
         if self._loop:
@@ -124,6 +126,7 @@ class Coroutines:
             self._waiting.discard(attempt)
             self._running[task] = attempt
         handler, lease = attempt.handler, attempt.lease
+        lease.task.cancellation.shares_loop = self.given_loop is not None
         outcome: Outcome
         try:
             if lease.lost:
@@ -147,6 +150,7 @@ class Coroutines:
         return attempt.limit
 
     def _interrupt(self, lease: Lease, loop: EventLoop, task: asyncio.Task[Any]) -> None:
+        lease.task.cancellation.note_told()
         loop.call(task.cancel)
         seconds = self._database.tuning.cancel_seconds
         self._limits.timers.after(seconds, lambda: self._overdue.add(lease))

@@ -94,25 +94,30 @@ class _ChildProcess:
         """Run an attempt in the child and return its outcome.
 
         :raises EOFError, OSError: the process has ended, or has answered for another attempt.
+        :raises Cancelled: the runner has stopped, and released the task.
         """
         self.attempts += 1
         task = {name: getattr(lease.task, name) for name in _FIELDS}
+        cancellation = lease.task.cancellation
+        cancellation.begin()  # until the child says otherwise
         try:
             self._connection.send(Order(lease.claim.handler, task))
         except OSError:  # the child ended before it had received the whole order
+            cancellation.has_begun = False
             return NotStarted("a child process ended before the handler began")
         with self._lock:
             self._lease = lease
-        lease.task.cancellation.then(lambda: self._cancel(lease))
+        cancellation.on_request(lambda: self._cancel(lease))
         try:
             while isinstance(message := self._receive(), Request):
                 self._reply(message, lease.task)
-            answer: tuple[UUID, int, Outcome | NotStarted] = message
+            answer: tuple[UUID, int, Outcome | NotStarted, bool] = message
         finally:
             with self._lock:
                 self._lease = None
         if answer[:2] != (lease.task.id, lease.task.attempt_no):
             raise EOFError
+        cancellation.has_begun = answer[3]
         return answer[2]
 
     def retire(self) -> None:

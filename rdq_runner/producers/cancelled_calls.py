@@ -43,7 +43,7 @@ _MESSAGE: Final = "its caller cancelled the call, which may have had its effect"
 
 async def keep(connection: object, work: GuardedWork, cancel: asyncio.CancelledError) -> None:
     """Store the call as a dead letter. The caller must raise `cancel`, so errors are logged."""
-    if (task := current_task()) and task.cancelled:
+    if (task := current_task()) and task.cancellation.is_requested:
         return  # the runner has stopped a handler, whose task stands for all its calls
     described = describe(cancel)
     failure = Failure(described.type, _MESSAGE, described.stack, error_class=cast(Any, "CANCELLED"))

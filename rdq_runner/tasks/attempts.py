@@ -14,6 +14,7 @@ from rdq_runner.tasks.outcomes import (
     Release,
     Snooze,
     Success,
+    Unfinished,
     describe,
     leaves,
     snooze_in,
@@ -91,6 +92,8 @@ def outcome_of(error: BaseException, handler: Registration, task: Task) -> Outco
     """Return the outcome of an attempt in which the handler raised an exception."""
     if snoozed := snooze_in(error):
         return snoozed
+    if type(error) is Unfinished:
+        return Release(str(error))
     if stopped_when_cancelled(error, task):
         return Release("the handler stopped because it was cancelled")
     # If the handler says that the effect may have happened, the task must not be repeated as if
@@ -105,6 +108,7 @@ def outcome_of(error: BaseException, handler: Registration, task: Task) -> Outco
     elif handler.keeps_error:
         failure.notes = notes_of(task)
     if deploys.may_be_newer(error):
+        task.cancellation.has_begun = False  # only rdq's reading of the arguments has run
         return deploys.for_another_runner(failure.message, if_edited=failure)
     return failure
 
@@ -120,7 +124,8 @@ def failure_of(error: BaseException, handler: Registration) -> Failure:
 def stopped_when_cancelled(error: BaseException, task: Task) -> bool:
     """Whether an exception only says that the handler stopped as it was asked to."""
     harmless = (Cancelled, Snooze)  # in a group, one member may snooze while another stops
-    return task.cancelled and all(issubclass(type(leaf), harmless) for leaf in leaves(error))
+    is_asked = task.cancellation.is_requested or type(error) is Unfinished
+    return is_asked and all(issubclass(type(leaf), harmless) for leaf in leaves(error))
 
 
 def timed_out(seconds: float) -> Failure:

@@ -10,12 +10,14 @@ from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial, update_wrapper
 from types import CoroutineType
-from typing import cast
+from typing import Final, cast
 
-from rdq_runner.tasks.outcomes import Snooze
+from rdq_runner.tasks.outcomes import Snooze, Unfinished
 from rdq_runner.tasks.running import Running
 from rdq_runner.tasks.task import Task
 from rdq_runner.text.logs import log
+
+_UNFINISHED: Final = "the handler returned after it was told to stop"
 
 # How many forks have led to this process. Asking for its id would be two system calls an attempt.
 _forks = 0
@@ -50,6 +52,7 @@ def call(function: Callable[..., object], task: Task, *arguments: object) -> Non
     """Call a plain function, and wait for a future that it returns.
 
     :raises TypeError: it returned work that cannot be run here, such as a coroutine.
+    :raises Unfinished: it returned after it was told to stop.
     """
     with Fence(), Running(task):
         answer = function(task, *arguments)
@@ -57,12 +60,15 @@ def call(function: Callable[..., object], task: Task, *arguments: object) -> Non
             answer = answer.result()
     if answer is not None and (inspect.isawaitable(unless_snooze(answer)) or _is_generator(answer)):
         raise not_run(answer)
+    if task.cancellation.was_told:
+        raise Unfinished(_UNFINISHED)
 
 
 async def call_async(function: Callable[..., object], task: Task, *arguments: object) -> None:
     """Call an async function, and wait for any awaitable or future that it returns.
 
     :raises TypeError: it returned a generator.
+    :raises Unfinished: as for `call`.
     """
     with Fence(), Running(task):
         answer = function(task, *arguments)
@@ -72,9 +78,16 @@ async def call_async(function: Callable[..., object], task: Task, *arguments: ob
                 break
             answer = await awaited
             if answer is awaited:  # as with a pool of asyncpg
-                return
+                break
     if answer is not None and _is_generator(unless_snooze(answer)):
         raise not_run(answer)
+    if task.cancellation.was_told or (task.cancellation.shares_loop and _has_swallowed_cancel()):
+        raise Unfinished(_UNFINISHED)
+
+
+def _has_swallowed_cancel() -> bool:
+    current = asyncio.current_task()
+    return current is not None and current.cancelling() > 0
 
 
 def unless_snooze[T](answer: T) -> T:

@@ -90,6 +90,11 @@ class Lease:
             }
         return self._labels
 
+    @property
+    def has_begun(self) -> bool:
+        """Whether the handler's own code has started, or a callback may have been sent."""
+        return self.task.cancellation.has_begun
+
     def plan_renewal(self, now: float) -> None:
         """Renew after a third of the lease, which leaves time for a second and a third try."""
         self.renew_at = now + min(self.claim.lease_seconds / 3, LONGEST_RENEWAL_SECONDS)
@@ -221,6 +226,8 @@ class Leases:
                 self._timed_out.pop(lease, None)
                 return False
             del place[lease]
+            if isinstance(outcome, Release):
+                lease.task.cancellation.note_released()
             lease.outcome = outcome
             lease.ended_at = self._ended_at = now
             if isinstance(outcome, (Success, Committed)):  # a union would be built at each call

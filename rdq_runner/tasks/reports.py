@@ -11,7 +11,7 @@ from rdq_runner.tasks.attempt_context import context_of, notes_of, without
 from rdq_runner.tasks.calls import Fence
 from rdq_runner.tasks.hooks import name_of
 from rdq_runner.tasks.leases import Lease
-from rdq_runner.tasks.outcomes import Failure, Snoozed
+from rdq_runner.tasks.outcomes import Failure, Release, Snoozed
 from rdq_runner.tasks.task import Task
 from rdq_runner.text.logs import log
 
@@ -53,12 +53,12 @@ def call_hooks(hooks: Sequence[AfterHook], lease: Lease, result: ReportResult | 
         if failure.notes:
             notes_of(lease.task).update(failure.notes)
         failure.error = None  # its frames refer to the lease, and would wait for the collector
-    elif result and isinstance(snoozed := lease.outcome, Snoozed):
+    elif result and isinstance(ending := lease.outcome, Snoozed | Release):
         report = Report(
             status=str(result.status),
             dead_reason=result.dead_reason,
-            error_type="SNOOZED",
-            message=snoozed.reason or "",
+            error_type="SNOOZED" if isinstance(ending, Snoozed) else "RELEASED",
+            message=ending.reason or "",
         )
     for hook in hooks:
         try:

@@ -22,11 +22,14 @@ class Running:
         self._task = task
 
     def __enter__(self) -> None:
+        self._task.cancellation.begin()
+        self._task.cancellation.is_in_handler = True
         _tasks[self._key] = self._task
         self._outer = _current.get()
         _current.set(self._key)
 
     def __exit__(self, *_: object) -> None:
+        self._task.cancellation.is_in_handler = False
         del _tasks[self._key]
         # Without an outer attempt, the key may stay: it names no task any more. The collector may
         # close an abandoned coroutine in any context.

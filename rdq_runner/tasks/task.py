@@ -3,8 +3,8 @@
 import asyncio
 import json
 import threading
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from contextvars import Context
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -25,7 +25,10 @@ class AttemptState:
 
 
 class Cancellation:
-    """A flag that threads can wait for and that calls functions when it is set.
+    """A flag that asks a handler to stop, and what the handler has learnt of it.
+
+    `is_set`, `wait` and `then` are for the application. While the handler's function runs, they
+    note that it was told. rdq itself uses `is_requested` and `on_request`.
 
     There is one for each task and hardly any is ever used, so it creates its event only when
     needed.
@@ -37,14 +40,28 @@ class Cancellation:
         "_attempt",
         "_claim",
         "_event",
-        "_is_set",
+        "_is_released",
         "_lock",
         "_open_store",
+        "has_begun",
+        "is_in_handler",
+        "is_requested",
+        "shares_loop",
+        "was_told",
     )
 
     def __init__(self) -> None:
+        self.is_requested = False
+        self.has_begun = False
+        """The handler's own code has started, so its work may have had an effect."""
+        self.is_in_handler = False
+        """The handler's function runs. Its hooks run before and after that."""
+        self.was_told = False
+        """The handler knows that it should stop, so its return does not say that it is done."""
+        self.shares_loop = False
+        """The handler runs on the application's event loop, which may cancel it at a shutdown."""
+        self._is_released = False
         self._lock = threading.Lock()
-        self._is_set = False
         self._actions: list[Callable[[], object]] = []
         self._event: threading.Event | None = None
         self._attempt: AttemptState | None = None
@@ -53,23 +70,31 @@ class Cancellation:
 
     def is_set(self) -> bool:
         """Whether the flag is set."""
-        return self._is_set
+        if is_requested := self.is_requested:
+            self.note_told()
+        return is_requested
 
     def wait(self, timeout: float | None = None) -> bool:
         """Wait until the flag is set, at most for `timeout` seconds; return whether it is."""
         with self._lock:
-            if self._is_set:
-                return True
             event = self._event = self._event or threading.Event()
-        return event.wait(timeout)
+        if not self.is_requested:
+            event.wait(timeout)
+        return self.is_set()
 
     def then(self, act: Callable[[], object]) -> None:
         """Call `act` once the flag is set, or now if it is.
 
         The thread that sets the flag makes the call, so `act` must be quick.
         """
+        if self.is_in_handler:
+            self.on_request(self.note_told)
+        self.on_request(act)
+
+    def on_request(self, act: Callable[[], object]) -> None:
+        """Do as `then`, for a call of which the handler learns nothing."""
         with self._lock:
-            if not self._is_set:
+            if not self.is_requested:
                 self._actions.append(act)
                 return
         act()
@@ -77,12 +102,32 @@ class Cancellation:
     def set(self) -> None:
         """Set the flag, wake the threads that wait, and make the calls that `then` has noted."""
         with self._lock:
-            self._is_set = True
+            self.is_requested = True
             actions, self._actions = self._actions, []
         if self._event:
             self._event.set()
         for act in actions:
             act()
+
+    def note_told(self) -> None:
+        """Note that the application is told to stop. It counts only while the handler runs."""
+        if self.is_in_handler:
+            self.was_told = True
+
+    def begin(self) -> None:
+        """Note that the handler's own code starts.
+
+        :raises Cancelled: the task is released already, as one whose handler has not begun.
+        """
+        with self._lock:
+            if self._is_released:
+                raise Cancelled("the task was handed back before its handler began")
+            self.has_begun = True
+
+    def note_released(self) -> None:
+        """Keep a handler that has not begun from beginning, so that the release is truthful."""
+        with self._lock:
+            self._is_released = True
 
 
 OpenStore = Callable[[Claim, Cancellation], Store]
@@ -173,7 +218,8 @@ class Task:
 
         Each call asks the database. It waits and raises as `save_checkpoint` does.
         """
-        return json.loads(store_of(self).call("load_checkpoint") or "null")
+        with _telling(self) as store:
+            return json.loads(store.call("load_checkpoint") or "null")
 
     def save_checkpoint(self, value: object) -> None:
         """Store how far the task has got, for its later attempts. It is committed on return.
@@ -192,23 +238,31 @@ class Task:
             the outage has lasted, and the task is handed back. Let it end the handler.
         :raises Transient: the runner's role may not call the function.
         """
-        store_of(self).call("save_checkpoint", as_json(value))
+        with _telling(self) as store:
+            store.call("save_checkpoint", as_json(value))
 
     async def checkpoint_async(self) -> Any:
         """Return the `checkpoint` without blocking the event loop."""
-        return json.loads(await store_of(self).call_async("load_checkpoint") or "null")
+        with _telling(self) as store:
+            return json.loads(await store.call_async("load_checkpoint") or "null")
 
     async def save_checkpoint_async(self, value: object) -> None:
         """Save like `save_checkpoint`, without blocking the event loop."""
-        await store_of(self).call_async("save_checkpoint", as_json(value))
+        with _telling(self) as store:
+            await store.call_async("save_checkpoint", as_json(value))
 
     @property
     def cancelled(self) -> bool:
         """Whether the handler should stop.
 
         The reason is a shutdown of the runner, a timeout, a cancel, or a lost lease, after which
-        another runner may have the task. A handler that stops because of it should raise
-        `Cancelled`.
+        another runner may have the task.
+
+        A handler that has been told to stop and then returns has not succeeded: its task is handed
+        back, and its transaction rolled back. It is told when this is true for it, when
+        `until_cancelled` ends, and when it gets `Cancelled` or the runner's ``CancelledError``. So
+        look before a step, and not after the last. What a hook reads before or after the handler
+        does not count.
 
         After a cancel or a reclaim, a handler that has not ended within the runner's ``grace`` is
         interrupted as after a timeout. A lease that has only expired in an outage interrupts
@@ -222,8 +276,8 @@ class Task:
         Call it between the steps of a long handler. The lease does not depend on it: the runner
         renews the lease for as long as the handler runs.
 
-        :raises Cancelled: the task is cancelled. If the handler does not catch this, the task is
-            handed back, which costs it no attempt.
+        :raises Cancelled: the task is cancelled. It is handed back, which costs it no attempt, even
+            if the handler catches this and returns.
         """
         if self.cancelled:
             raise Cancelled("the task is cancelled")
@@ -237,8 +291,19 @@ class Task:
             with suppress(RuntimeError):  # the loop is closed
                 loop.call_soon_threadsafe(done.set)
 
-        self.cancellation.then(tell)
+        self.cancellation.on_request(tell)
         await done.wait()
+        self.cancellation.note_told()
+
+
+@contextmanager
+def _telling(task: Task) -> Iterator[Store]:
+    """Lend the store of a task, and note if that tells the handler to stop."""
+    try:
+        yield store_of(task)
+    except Cancelled:
+        task.cancellation.note_told()
+        raise
 
 
 def state_of(task: Task) -> AttemptState:

@@ -26,6 +26,7 @@ from rdq_runner.producers.withdraw import Withdrawal, withdraw
 from rdq_runner.tasks.deploys import fail_if_edited
 from rdq_runner.tasks.leases import Lease, Leases, ids_and_tokens
 from rdq_runner.tasks.outcomes import Failure, Release, Snoozed, Success
+from rdq_runner.tasks.releases import report_releases
 from rdq_runner.tasks.reports import call_hooks
 from rdq_runner.tasks.results import save_result, unsaved_result
 from rdq_runner.tasks.snoozes import report_snoozes
@@ -230,8 +231,8 @@ class Sandbox:
                 results = self._rdq.report(ids, tokens, [failure.document()])
             case Snoozed():
                 results = report_snoozes(self._rdq, [lease])
-            case Release(reason, delay):
-                self._rdq.release(ids, tokens, reason, timedelta(seconds=delay))
+            case Release() as release:
+                results = report_releases(self._rdq, release, [lease], has_begun=lease.has_begun)
         self._leases.settle([lease])
         return results[0] if results else None
 

@@ -122,7 +122,7 @@ class Heartbeat(Loop):
         lease.lost = True
         # An attempt with an outcome needs no cancellation: it is about to be reported, or it was
         # reported while we asked.
-        if lease.outcome is None and not lease.task.cancelled:
+        if lease.outcome is None and not lease.task.cancellation.is_requested:
             lease.cancel()
             self._lost(lease)
             log(logging.WARNING, event, **lease.labels)

@@ -29,6 +29,7 @@ from rdq_runner.tasks.batches import stacks_once
 from rdq_runner.tasks.deploys import fail_if_edited
 from rdq_runner.tasks.leases import Lease, Leases, ids_and_tokens
 from rdq_runner.tasks.outcomes import Committed, Failure, Release, Snoozed, Success
+from rdq_runner.tasks.releases import report_releases
 from rdq_runner.tasks.results import save_result, unsaved_result
 from rdq_runner.tasks.snoozes import report_snoozes
 from rdq_runner.text.logs import log, log_each
@@ -152,7 +153,7 @@ class Reports(Loop):
 
     def _deliver(self, rdq: Functions, leases: Sequence[Lease]) -> psycopg.Error | None:
         """Report leases; return the error if the database will never accept one of the reports."""
-        releases: dict[Release, list[Lease]] = {}
+        releases: dict[tuple[Release, bool], list[Lease]] = {}
         attempts: list[Lease] = []
         committed: list[Lease] = []
         snoozed: list[Lease] = []
@@ -175,7 +176,7 @@ class Reports(Loop):
             if isinstance(lease.outcome, Committed):
                 committed.append(lease)
             elif isinstance(lease.outcome, Release):
-                releases.setdefault(lease.outcome, []).append(lease)
+                releases.setdefault((lease.outcome, lease.has_begun), []).append(lease)
             elif isinstance(lease.outcome, Snoozed):
                 snoozed.append(lease)
             else:
@@ -189,9 +190,9 @@ class Reports(Loop):
                 once = list({lease.key: lease for lease in attempts}.values())
                 if rest := self._exchange(once):
                     refused = self._report(rdq, rest)
-        for release, released in releases.items():
+        for (release, has_begun), released in releases.items():
             with self._separating(released):
-                self._release(rdq, release, released)
+                self._release(rdq, release, released, has_begun=has_begun)
         if snoozed:
             with self._separating(snoozed):
                 self._snooze(rdq, snoozed)
@@ -219,31 +220,31 @@ class Reports(Loop):
         self._heartbeat.renew_now(self._leases.finished())
         return super().failed(error)
 
-    def _release(self, rdq: Functions, release: Release, leases: list[Lease]) -> None:
-        delay = timedelta(seconds=release.delay)
-        released = rdq.release(*ids_and_tokens(leases), reason=release.reason, delay=delay)
-        settled: list[_Settled] = []
-        for lease in leases:
-            stale = lease.claim.task_id not in released
-            self._metrics.ended([lease], "RELEASED", stale)
-            fields = {"outcome": "RELEASED", "reason": release.reason, "stale": stale or None}
-            settled.append((lease, fields))
-        self._settle(settled)
+    def _release(
+        self, rdq: Functions, release: Release, leases: list[Lease], *, has_begun: bool
+    ) -> None:
+        results = report_releases(rdq, release, leases, has_begun=has_begun)
+        self._settle_released(leases, results, release.reason)
         self._schedule.due_in(release.delay)
         if release is NOT_STARTED:  # this runner has no slot for them
             rdq.wake_workers(list({lease.claim.queue for lease in leases}))
 
     def _snooze(self, rdq: Functions, leases: list[Lease]) -> None:
         results = report_snoozes(rdq, leases)
+        # Without the handler's reason, which may quote the payload.
+        self._settle_released(leases, results, "snoozed")
+        self._plan_retries(results)
+
+    def _settle_released(
+        self, leases: list[Lease], results: list[ReportResult], reason: str
+    ) -> None:
         settled: list[_Settled] = []
         for lease, result in zip(leases, results, strict=True):
             self._metrics.ended([lease], "RELEASED", result.stale, dead_reason=result.dead_reason)
             if result.dead_reason:
                 self._after.add([lease], {lease.key: result})
-            # Without the handler's reason, which may quote the payload.
-            settled.append((lease, {"outcome": "RELEASED", "reason": "snoozed", **_fate(result)}))
+            settled.append((lease, {"outcome": "RELEASED", "reason": reason, **_fate(result)}))
         self._settle(settled)
-        self._plan_retries(results)
 
     def _plan_retries(self, results: Iterable[ReportResult]) -> None:
         if retries := [result.retry_in for result in results if result.retry_in is not None]:

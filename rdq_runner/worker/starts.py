@@ -215,7 +215,7 @@ class Starts:
             now < lease.began_at + self._longest_wait
             and now < lease.expires_at
             and not self._revocations.covers(lease)
-            and not lease.task.cancellation.is_set()
+            and not lease.task.cancellation.is_requested
             and not self._is_closed
         )
 

@@ -121,8 +121,10 @@ def spin(task: Task) -> None:
 
 @handlers.handler("finish")
 def finish(task: Task) -> None:
-    """Run until the task is cancelled, then need another moment to succeed."""
-    task.cancellation.wait(60)
+    """Run until the task is cancelled, without learning that, and succeed a moment later."""
+    asked = threading.Event()
+    task.cancellation.on_request(asked.set)
+    asked.wait(60)
     time.sleep(0.5)
 
 

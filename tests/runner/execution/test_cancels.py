@@ -118,19 +118,21 @@ def test_a_thread_gives_up_its_slot_but_keeps_its_lane_until_it_ends(
 def test_a_handler_that_heeds_the_cancel_has_the_grace_period_to_clean_up(
     queue: Queue, start: Start
 ) -> None:
-    began = threading.Event()
+    began, is_clean = threading.Event(), threading.Event()
 
     async def act(task: Task) -> None:
         began.set()
         await task.until_cancelled()
         await asyncio.sleep(0.5)
+        is_clean.set()
 
     start(handlers=registered(act), grace=60)
     task = queue.submit("act")
     wait_until(began.is_set)
     cancel(queue, task)
     queue.wait_for_late_report(task)
-    assert queue.history(task)[0].late_outcome == "SUCCEEDED"
+    assert is_clean.is_set()
+    assert queue.history(task)[0].late_outcome == "RELEASED"
 
 
 def test_an_attempt_is_stopped_when_its_own_runner_claims_the_task_again(
@@ -153,7 +155,8 @@ def test_a_lease_that_has_only_expired_in_an_outage_interrupts_nothing(
 
     async def act(task: Task) -> None:
         began.set()
-        await task.until_cancelled()
+        while not task.cancellation.is_requested:
+            await asyncio.sleep(0.05)
         await asyncio.sleep(0.5)
         is_told.set()
 

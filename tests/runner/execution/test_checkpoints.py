@@ -98,7 +98,7 @@ def test_a_save_outlasts_a_lock_an_outage_and_a_shutdown(server, db, connect, qu
     wait_until(lambda: saved(db, task.id) == "locked")
 
     (stopping := threading.Thread(target=runner.stop)).start()
-    wait_until(lambda: task.cancelled)
+    wait_until(lambda: task.cancellation.is_requested)
     puppet.save(db, task, "in a shutdown")
     puppet.values.put(None)
     stopping.join()

@@ -31,7 +31,9 @@ def test_a_handler_shares_the_loop_and_can_end_during_the_stop(
     @handlers.handler("h", transactional=transactional)
     async def last_until_the_stop(task, *_):
         loops.put_nowait(asyncio.get_running_loop())
-        await task.until_cancelled()
+        loop, stops = asyncio.get_running_loop(), asyncio.Event()
+        task.cancellation.on_request(lambda: loop.call_soon_threadsafe(stops.set))  # as rdq looks
+        await stops.wait()
 
     async def application():
         other = asyncio.create_task(asyncio.Event().wait())

@@ -185,7 +185,7 @@ def test_a_transaction_whose_task_is_locked_is_rolled_back_and_costs_no_attempt(
     lunch.execute("select rdq.cancel(%s)", [task])
     end.set()
     waiting = (
-        "select 1 from pg_stat_activity where query ~ 'rdq.release' and wait_event_type = 'Lock'"
+        "select 1 from pg_stat_activity where query ~ 'rdq.hand_back' and wait_event_type = 'Lock'"
     )
     wait_until(lambda: queue.db.execute(waiting).fetchone())
     lunch.rollback()
