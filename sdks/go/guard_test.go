@@ -3,7 +3,9 @@ package rdq_test
 import (
 	"context"
 	"errors"
+	"net"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -70,6 +72,7 @@ func TestAGuardGivesUpOnAFullPoolAndSaysWhy(t *testing.T) {
 
 func TestAGuardThatGivesUpOnALockStoresNothingLater(t *testing.T) {
 	b := newBed(t)
+	b.alter(`{"dedupe_while": "live"}`)
 	tx, opts := b.begin(), &rdq.SubmitOpts{DedupeKey: "k"}
 	must(b.client.SubmitTx(b.ctx, tx, Charge{1}, opts))
 	contains(t, b.guardFailure(b.ctx, Charge{2}, opts).Error(), "dedupe key")
@@ -110,4 +113,16 @@ func TestAGuardRefusesBeforeTheCallWhatTheDatabaseWouldRefuseAfterIt(t *testing.
 		HandlerVersion: strings.Repeat("ü", 240), RunAt: soon, GiveUpAt: soon, Headers: headersOf(16_384),
 	}))
 	equal(t, b.tasks(), 1)
+}
+
+func TestACallThatRunsOnceIsRetriedOnlyIfItsOwnCodeCallsTheFailureTransient(t *testing.T) {
+	b := newBed(t)
+	b.alter(`{"ambiguous_attempts": 1}`)
+	refused := &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
+	for failure, want := range map[error]rdq.Status{refused: rdq.StatusDead, rdq.Transient(refused): rdq.StatusPending} {
+		calls := 0
+		stored := must(b.setupClient.Guard(b.ctx, Charge{}, nil, func(context.Context) error { calls++; return failure }))
+		equal(t, b.envelope(stored.ID).Status, want)
+		equal(t, calls, 1)
+	}
 }

@@ -19,7 +19,7 @@ func TestAGuardInAHandlerHidesNoFailure(t *testing.T) {
 	} {
 		t.Run(way, func(t *testing.T) {
 			b := newBed(t)
-			b.alter(`{"max_attempts": 1}`)
+			b.alter(`{"max_attempts": 1, "dedupe_while": "live"}`)
 			rdq.Handle(b.handlers, func(ctx context.Context, task charging) error {
 				next := Charge{task.Payload.Order + 1}
 				switch {

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { AsyncResource } from "node:async_hooks";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";
-import { defineTask, type SubmitOptions, type Task, type TaskType } from "rdq";
+import { defineTask, type SubmitOptions, type Task, type TaskType, TransientError } from "rdq";
 import { HOUR_MS, newType, newWorker, rdq, rows } from "./support.js";
 
 const fail = () => Promise.reject(new Error("down"));
@@ -19,7 +19,7 @@ const WAYS: [string, (type: TaskType<number>, task: Task<number>) => unknown, st
 
 for (const [name, handler, statuses] of WAYS) {
   test(`a guard in a handler hides no failure, with ${name}`, async () => {
-    const type = await newType<number>({ backoff_base: 0, max_attempts: 1 });
+    const type = await newType<number>({ backoff_base: 0, max_attempts: 1, dedupe_while: "live" });
     await rows("select rdq.submit($1, 'work', ' 1.0'::json, dedupe_key => 'k')", type.queue);
     await newWorker()
       .handle(type, (task) => handler(type, task))
@@ -77,4 +77,15 @@ test("a guard refuses before the call what the database would refuse after it", 
     headers: headersOf(16_384),
   });
   assert.equal(stored?.outcome, "new");
+});
+
+test("a call that runs once is retried only if its own code calls the failure transient", async () => {
+  const type = await newType({ ambiguous_attempts: 1 });
+  const cause = Object.assign(new Error("refused"), { code: "ECONNREFUSED" });
+  const [calls, statuses]: [Error[], string[]] = [[], []];
+  for (const error of [cause, new TransientError("nothing was sent", { cause })]) {
+    const stored = await rdq.guard(type, 1, () => (calls.push(error), Promise.reject(error)));
+    statuses.push((await rdq.envelope(stored?.id ?? "")).status);
+  }
+  assert.deepEqual([calls.length, statuses], [2, ["DEAD", "PENDING"]]);
 });

@@ -46,7 +46,7 @@ await describe("a guard", { concurrency: true }, () => {
   });
 
   test("gives up on a lock, and stores nothing later", async (t) => {
-    const [type, client] = [await newType(), await pool.connect()];
+    const [type, client] = [await newType({ dedupe_while: "live" }), await pool.connect()];
     t.after(() => client.release(true));
     await client.query("begin");
     await rdq.within(client).submit(type, 1, { dedupeKey: "k" });
