@@ -213,12 +213,14 @@ create index dead_by_lane on rdq.dead (lane_id) where lane_id is not null;
 -- Counts dead letters by lane and cause without reading the table.
 create index dead_by_lane_cause on rdq.dead (lane_id, queue, fingerprint, code_version, handler, error_type, reason,
     error_class) where lane_id is not null;
--- Pages through the dead letters of one queue, and finds those that are old enough to purge.
+-- Pages through the dead letters of one queue.
 create index dead_by_queue on rdq.dead (queue, dead_at, task_id);
 -- The tasks that died again after one bulk redrive.
 create index dead_by_redrive on rdq.dead (redrive_id, dead_at, task_id) where redrive_id is not null;
 -- Pages through the dead letters of all queues.
 create index dead_by_time on rdq.dead (dead_at, task_id);
+-- The letters that retention may delete: those that no strict lane waits for.
+create index dead_to_retain on rdq.dead (queue, dead_at) where not coalesce(blocks, false);
 -- The letters that a withdrawal would change, in the order of task_by_key. With the queue's name instead of its hash,
 -- the planner could read dead_by_queue and sort it, for each letter.
 create index dead_to_withdraw on rdq.dead (hashtextextended(queue, 0::bigint), task_id) where coalesce(blocks or reason <>
@@ -696,6 +698,7 @@ create index stopping_by_lane on rdq.stopping (queue, lane_id, expires_at);
 create table rdq.run (
   run_id uuid not null,
   verb text collate "C" not null,
+  -- Also has the key "expired", if a redrive has that option.
   filter jsonb not null,
   states text[] collate "C" not null,
   -- Whether its tasks were given as a list of ids.
@@ -765,7 +768,7 @@ create table rdq.run (
   max_backlog bigint not null,
   -- Whether recovery has started it, and no person.
   is_recovery boolean not null,
-  -- True if a redrive clears the checkpoint of each task that it sends; otherwise null.
+  -- True if a redrive clears the checkpoint of each task that it sends, false if it was told to keep them; else null.
   clear_checkpoint boolean,
   primary key (run_id),
   check (verb in ('redrive', 'cancel', 'archive', 'restore', 'purge')),
@@ -792,7 +795,7 @@ create table rdq.batch (
   state text collate "C" not null,
   -- Null while they are pending; then "done", or why they were skipped.
   fate text collate "C",
-  -- Why they were put off, and for which queue or lane.
+  -- Why they were put off, and for which queue or lane; or "run_at" for letters that were sent, and start later.
   waits_for text collate "C",
   queue text collate "C",
   lane_id uuid,

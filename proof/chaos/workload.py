@@ -56,7 +56,8 @@ _SOME_LIVE: Final = f"""
     (select task_id::text from rdq.lease order by claim_token limit 1)
     union all (select task_id::text from rdq.due where queue <> '{DEATHS}' limit 1)"""
 _BACKLOG: Final = f"select queue, count(*) from rdq.due where queue <> '{DEATHS}' group by queue"
-_START: Final = "select run_id, matched, done from rdq.start_run(%s, %s, %s, %s::uuid[])"
+_START: Final = "select run_id, matched, done from rdq.start_run(%s, %s, %s)"
+_START_LISTED: Final = "select run_id, matched, done from rdq.start_run(%s, %s, %s, %s::uuid[])"
 _LETTERS: Final = "select task_id::text from rdq.dead where queue = %s limit %s"
 _PAUSE: Final = "select rdq.pause_run(run_id) from rdq.runs where state = 'RUNNING' limit 1"
 _RESUME: Final = "select rdq.resume_run(run_id) from rdq.runs where state in ('PAUSED', 'HALTED')"
@@ -233,7 +234,10 @@ def _start(
     options: Mapping[str, object] | None = None,
     tasks: list[str] | None = None,
 ) -> Call:
-    return client.call(_START, verb, json.dumps(filters or {}), json.dumps(options or {}), tasks)
+    given = verb, json.dumps(filters or {}), json.dumps(options or {})
+    if tasks is None:
+        return client.call(_START, *given)
+    return client.call(_START_LISTED, *given, tasks)
 
 
 def _ids(call: Call) -> list[str]:

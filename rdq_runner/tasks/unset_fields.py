@@ -87,7 +87,8 @@ def _entries(header: str) -> list[tuple[str, int, int, set[int]]]:
         entries = json.loads(zlib.decompress(b64decode(header))).items()
         return [(key, count, int(bits, 16), {*sums}) for key, (count, bits, sums) in entries]
     except AttributeError, TypeError, ValueError, zlib.error:
-        raise MalformedPayload(f"the header {HEADER} is damaged; redrive without it") from None
+        advice = "to remove it, redrive with an empty value for it"
+        raise MalformedPayload(f"the header {HEADER} is damaged; {advice}") from None
 
 
 def _grouped(payload: object, content: bytes) -> defaultdict[str, list[_Member]]:

@@ -3,6 +3,9 @@
 -- A bulk redrive checks at its start that all its tasks can be edited, but edits each only in the transaction that
 -- sends it. So if a wrong edit makes the redrive halt, the tasks that it has not sent are untouched. The audit keeps
 -- the old values of each edited task, and a revert reads them there.
+--
+-- A checkpoint was saved for one payload, handler and version. With others, to go on from it may skip work, and to
+-- start over repeats work. rdq cannot know which is right, so the caller must say it.
 
 -- Sets run.edit to 'patches' or 'payloads' if the caller has given one edit for each task. Refuses (RD002) several
 -- kinds of edit at once, and a list of edits that does not pair up with task_ids.
@@ -156,10 +159,62 @@ begin
 end
 $$;
 
--- Clears the checkpoints of the tasks that a run has just sent, in this transaction.
+-- Reads what a caller has said of checkpoints: true to clear them, false to keep them, and null for nothing. Refuses
+-- (RD002) both.
+create or replace function rdq._clears_checkpoint(keep boolean, clear boolean) returns boolean
+language plpgsql immutable
+as $$
+begin
+  if keep and clear then
+    raise sqlstate 'RD002' using
+      message = 'both keep_checkpoint and clear_checkpoint are given', hint = 'Give one of them.';
+  end if;
+  return case when clear then true when keep then false end;
+end
+$$;
+
+-- Tells whether a run gives its tasks another payload, handler or version than their checkpoints were saved for.
+create or replace function rdq._outdates_checkpoints(run rdq.run) returns boolean
+language sql immutable
+return num_nonnulls(run.patch, run.edit, run.to_handler, run.to_handler_version) > 0;
+
+-- Refuses (RD004) a run if one of its letters has a checkpoint.
+create or replace function rdq._check_checkpoints(run rdq.run, task_ids uuid[]) returns void
+language plpgsql stable
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+declare
+  criteria constant jsonb := rdq._criteria(run);
+begin
+  perform rdq._refuse_checkpoint(format(
+    rdq._inflected('%s of these tasks {has|have} a checkpoint, such as %s', count(*)),
+    count(*), min(d.task_id::text collate "C")
+  ))
+  from rdq._letters_of(run, criteria, task_ids) d
+  cross join lateral rdq._saved_values(d.task_id) s
+  where exists (select from rdq.saved_value) and s.kind = 'checkpoint'
+  having count(*) > 0;
+end
+$$;
+
+-- Refuses (RD004) a redrive whose caller has yet to say what becomes of a checkpoint.
+create or replace function rdq._refuse_checkpoint(finding text) returns void
+language plpgsql
+as $$
+begin
+  raise sqlstate 'RD004' using
+    column = 'keep_checkpoint',
+    message = format('%s, which was saved for another payload, handler or version; nothing was changed', finding),
+    hint = 'Give keep_checkpoint to go on from it, which may skip new work, or clear_checkpoint to start over.';
+end
+$$;
+
+-- Clears the checkpoints of the tasks that a redrive has just sent, in this transaction.
 create or replace function rdq._clear_checkpoints(run rdq.run, task_ids uuid[]) returns void
 language plpgsql
--- Runs with the planner settings of _send_letters().
+-- Runs with the planner settings of its callers.
 as $$
 declare
   cleared uuid;
@@ -198,7 +253,7 @@ begin
   if greatest(run_at, clock_timestamp()) > give_up_at then
     raise sqlstate 'RD002' using
       message = format('give_up_at (%s) is before the first attempt', give_up_at),
-      hint = 'Give a deadline later than run_at and now, or null for as much time as the task had at first.';
+      hint = 'Give a deadline later than the task''s run_at and now, or null for as much time as it had at first.';
   end if;
   if position(convert_to(rdq._redaction_mark(), 'UTF8') in payload) > 0 then
     raise sqlstate 'RD002' using
@@ -224,9 +279,20 @@ begin
 end
 $$;
 
+-- Returns the headers of a task after an edit. rdq's own, whose names begin with "rdq-" or "rdq_", say how to read the
+-- payload: which fields were unset, or the DateStyle of a date. So they stay, unless the edit names one; an empty value
+-- removes it. What is no object is returned as it is, for _check_task() to refuse.
+create or replace function rdq._edited_headers(old jsonb, given jsonb) returns jsonb
+language sql immutable
+return case when jsonb_typeof(given) = 'object' then (
+  select coalesce(jsonb_object_agg(h.key, h.value), '{}')
+  from jsonb_each(coalesce(old, '{}') || given) h
+  where case when h.key collate "C" ~ '^rdq[-_]' then h.value <> '""' else given ? h.key end
+) else given end;
+
 -- Replaces the payload, content type or headers of a task whose ticket the caller has locked. "was" is the task before
 -- the redrive. Returns the old and the new values of what differs from it, for the audit. Only this function,
--- _reroute() and _restore_payload() change what a producer has submitted.
+-- _reroute(), _reschedule() and _restore_payload() change what a producer has submitted.
 create or replace function rdq._edit(was rdq.task, payload bytea, content_type text, headers jsonb, out before jsonb, out after jsonb)
 language plpgsql
 as $$
@@ -243,10 +309,7 @@ begin
     perform rdq._renew_idempotency_key(edited, payload);
     edited.payload := coalesce(payload, was.payload);
     edited.content_type := coalesce(content_type, was.content_type);
-    -- Keep the header rdq_settings unless the new headers have one. It holds session settings such as DateStyle,
-    -- without which a handler in SQL could read the same payload as another date (see handlers/input_settings.sql).
-    edited.headers := jsonb_strip_nulls(jsonb_build_object('rdq_settings', was.headers -> 'rdq_settings'))
-      || coalesce(headers, was.headers);
+    edited.headers := coalesce(headers, was.headers);
     update rdq.task t
     set payload = edited.payload,
       first_payload_hash = coalesce(t.first_payload_hash, sha256(nullif(t.payload, edited.payload))),
@@ -262,6 +325,24 @@ begin
     -- In a queue with redacted fields, a given payload always counts as changed. Otherwise the audit would show whether
     -- the caller has guessed a hidden value.
     or a.key = 'payload' and payload is not null and cardinality(rdq._hidden_paths(was.queue)) > 0;
+end
+$$;
+
+-- Makes a later start that a redrive has given the task's own run_at, so that the next redrive keeps it too. Its own
+-- deadline moves along, and so its span stays; a task without a span gets give_up_at.
+create or replace function rdq._reschedule(task rdq.task, run_at timestamptz, give_up_at timestamptz) returns void
+language plpgsql
+as $$
+declare
+  span constant interval := rdq._span(task.give_up_at, task.run_at, task.created_at);
+begin
+  update rdq.task t
+  set run_at = _reschedule.run_at,
+    give_up_at = case
+      when span > interval '0' then _reschedule.run_at + span
+      when span is not null then _reschedule.give_up_at
+    end
+  where t.id = task.id;
 end
 $$;
 

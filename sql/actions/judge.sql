@@ -33,11 +33,25 @@ begin
 end
 $$;
 
+-- Returns how many letters a redrive has sent that had to wait for their own run_at.
+create or replace function rdq._scheduled_by(run rdq.run) returns bigint
+language plpgsql stable
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  -- Reads the index batch_put_off.
+  return (select coalesce(sum(b.size), 0) from rdq.batch b where b.run_id = run.run_id and b.waits_for = 'run_at');
+end
+$$;
+
 -- Tells whether a slow start could still halt, if all its undecided tasks failed. While it could, the run is
--- not marked DONE, even if it has sent everything: only a halted run alerts people and can be resumed.
+-- not marked DONE, even if it has sent everything: only a halted run alerts people and can be resumed. It does not wait
+-- for scheduled tasks.
 create or replace function rdq._may_halt_yet(run rdq.run) returns boolean
-language sql immutable
-return run.window_growth is not null and rdq._judge(run, true, false, rdq._undecided(run), 0) is not null;
+language sql stable
+return run.window_growth is not null
+  and rdq._judge(run, true, false, greatest(rdq._undecided(run) - rdq._scheduled_by(run), 0), 0) is not null;
 
 -- Gathers the evidence for _judge(), and halts the run if that says so.
 create or replace function rdq._halted_if_failing(run rdq.run) returns rdq.run
@@ -92,7 +106,7 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  untried integer := 0;
+  untried bigint := 0;
   failing uuid[] := '{}';
   task record;
 begin
@@ -102,8 +116,9 @@ begin
   if rdq._judge(run, true, false, rdq._undecided(run), 0) is null or random() * rdq._undecided(run) > 10000 then
     return failing;
   end if;
+  untried := -rdq._scheduled_by(run);
   -- Reads the index redriven_undecided, which returns the tasks roughly in the order in which they were sent. So after
-  -- a thousand that have not been tried yet, the loop takes the rest for untried too.
+  -- a thousand that have not been tried yet, beside the scheduled ones, the loop takes the rest for untried too.
   for task in
     select
       o.task_id, rdq._is_snooze(latest.outcome, latest.error_type) as has_snoozed,

@@ -14,7 +14,7 @@ language sql immutable
 return not (run.is_listed and num_nonnulls(run.edit, run.to_queue, run.to_handler) > 0);
 
 -- Adds to a run the letters that are parked behind the tasks that it has just sent. In each lane it stops at the first
--- letter that died for a reason other than BEHIND.
+-- letter that died for a reason other than BEHIND, or that has expired.
 create or replace function rdq._with_parked(run rdq.run, sent uuid[]) returns rdq.run
 language plpgsql
 set enable_seqscan = off
@@ -46,17 +46,25 @@ begin
     where r.settled_at is null and r.finished_at is null and 'dead' = any (r.states) and not rdq._spares(r)
       and (r.filter ->> 'queue' not in (select h.queue from unnest(heads) h)) is not true
   ),
-  letter as materialized (
+  blocking as materialized (
     -- Read the letters of a lane only if its first one is not known to a run yet (is_known). Otherwise every step would
     -- read the whole lane again.
     select x.*
     from unnest(heads) h
     cross join lateral (
-      select x.task_id, x.seq, x.redrive_id, bool_and(x.reason = 'BEHIND') over (order by x.seq) as follows
+      select x.task_id, x.lane_id, x.seq, x.redrive_id, x.reason
       from rdq.dead x
       where x.lane_id = h.lane_id and x.blocks
+      offset 0
     ) x
     where (h.task_id in (select o.task_id from unnest(heads) o except select t.task_id from taken t where t.is_known)) is true
+  ),
+  letter as materialized (
+    select b.*, bool_and(b.reason = 'BEHIND' and b.task_id not in (
+      select rdq._expired_among(array(select o.task_id from blocking o), clock_timestamp())
+      where not run.filter ? 'expired'
+    )) over (partition by b.lane_id order by b.seq) as follows
+    from blocking b
   )
   select
     array_agg(l.task_id order by l.seq) filter (where l.redrive_id is distinct from run.run_id),

@@ -4,7 +4,7 @@ create or replace function rdq.preview_run(
   verb text,
   filter jsonb default '{}',
   options jsonb default '{}',
-  task_ids uuid[] default null,
+  task_ids uuid[] default '[0:0]={ffffffff-ffff-ffff-ffff-ffffffffffff}',
   patches jsonb[] default null,
   payloads jsonb[] default null
 ) returns table (matched bigint, states jsonb, left_out jsonb, groups jsonb, warnings text[], seen_at timestamptz)
@@ -13,10 +13,11 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
   given constant jsonb := rdq._read_options(verb, options);
-  run constant rdq.run := rdq._with_edits(rdq._requested(verb, filter, given, task_ids), task_ids, patches, payloads);
+  listed constant uuid[] := rdq._read_ids(task_ids);
+  run constant rdq.run := rdq._with_edits(rdq._requested(verb, filter, given, listed), listed, patches, payloads);
 begin
   perform rdq._check_no_null(filter);
-  return query select p.*, run.began_at from rdq._preview_run(run, given, task_ids, coalesce(patches, payloads)) p;
+  return query select p.*, run.began_at from rdq._preview_run(run, given, listed, coalesce(patches, payloads)) p;
 end
 $$;
 
@@ -25,7 +26,7 @@ comment on function rdq.preview_run(text, jsonb, jsonb, uuid[], jsonb[], jsonb[]
 
 - `matched`: how many tasks it would take; `states` counts them by state
 - `groups`: their hundred largest causes, each with its most frequent messages and lanes. For dead letters that a filter selects the
-  counts are exact, unless some are left out as `redriving`; otherwise they are estimated from 2,000 tasks.
+  counts are exact, unless some are left out as `redriving` or `expired`; otherwise they are estimated from 2,000 tasks.
 - `warnings`: about tasks that are left out, that would probably die again, that have succeeded late, or that another run
   is about to take. Beyond 10,000 tasks, those about deadlines, dedupe keys, late successes and brokers
   are estimated from a sample of that size.
@@ -50,7 +51,7 @@ declare
   -- That count would be wrong if the verb leaves some matches out, or if recovery is trying some, which are then not in
   -- rdq.dead.
   by_groups constant boolean := task_ids is null and 'dead' = any (run.states) and run.verb not in ('archive', 'cancel')
-    and not (run.verb = 'redrive' and criteria ? 'lane') and spared = '{}'
+    and not (run.verb = 'redrive' and criteria ? 'lane') and spared = '{}' and not run.left_out ? 'expired'
     and not exists (select from rdq._letters_out(null) d where rdq._matches(d, criteria, run.queues));
   others rdq.run := run;
   counts jsonb;
@@ -70,7 +71,7 @@ begin
   into counts, chosen, retrying
   from (select p.state, p.left_out, p.tasks, p.queues from part p) c;
   if by_groups or task_ids is null and run.verb <> 'cancel' and 'dead' = any (run.states)
-    and not counts @? '$[*] ? (@.state != "dead" || @.left_out == "redriving")'
+    and not run.left_out ? 'expired' and not counts @? '$[*] ? (@.state != "dead" || @.left_out == "redriving")'
   then
     select p.groups, p.counts into groups, classes from rdq._preview(criteria, run.queues) p;
     counts := counts || (
@@ -104,8 +105,8 @@ begin
     from (select (left_out ->> 'redriving')::bigint) r (letters)
     where r.letters > 0
   ) || rdq._rival_warnings(run, task_ids, chosen) || case run.verb
-    when 'redrive' then rdq._broker_warnings(run, task_ids) || rdq._task_warnings(run, task_ids, classes, retrying)
-      || rdq._edit_warnings(run, task_ids)
+    when 'redrive' then rdq._expiry_warnings(run, task_ids) || rdq._broker_warnings(run, task_ids)
+      || rdq._task_warnings(run, task_ids, classes, retrying) || rdq._edit_warnings(run, task_ids)
       || case when states ? 'retrying' then rdq._retry_warnings(retrying) end || array(
       select 'nothing guards this redrive: if the fix did not work, it may send them all before it halts; slow start would try ten'
       where run.is_open and run.matched > 10

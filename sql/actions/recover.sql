@@ -90,7 +90,7 @@ begin
   with task as materialized (
     select
       g.id, t.handler, rdq._lane_id(t.queue, t.lane) as lane_id, l.life, t.seq, x.letter, d.due_at, f.failure, o.own, x.is_out, t.noted,
-      t.policy,
+      t.policy, t.run_at,
       case when t.has_key then rdq._is_withdrawn(g.id, l.life) end as is_withdrawn,
       t.has_key and (settings.lane_order <> 'strict' or t.lane is null) and (x.letter).task_id is not null as may_be_stale,
       coalesce((x.letter).dead_at, (o.own).finished_at) as since,
@@ -106,7 +106,7 @@ begin
     from unnest(task_ids) g (id)
     left join lateral (
       select t.queue, t.handler, t.lane, t.seq, t.give_up_at, t.dedupe_key is not null as has_key, t.headers ->> 'rdq_recovery' as noted,
-        rdq._recovery_policy(settings, t.handler, t.max_attempts, has_policies) as policy
+        t.run_at, rdq._recovery_policy(settings, t.handler, t.max_attempts, has_policies) as policy
       from rdq.task t where t.id = g.id and t.queue = settings.queue limit 1
     ) t on true
     left join lateral (
@@ -169,6 +169,8 @@ begin
           then 'under_way'
         -- A Retry-After has not passed. The latest attempt may have asked for one even if it was a release or a snooze.
         when latest.asked_until > moment or (t.failure).asked_until > moment then 'retry_after'
+        -- So did a producer that submitted a failure with a run_at. A parked letter goes back, and waits in its lane.
+        when t.run_at > moment and (t.letter).reason is distinct from 'BEHIND' then 'retry_after'
         when t.id in (
           select w.id
           from rdq._runs_of_people(settings.queue) r

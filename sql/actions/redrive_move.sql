@@ -17,7 +17,8 @@
 
 -- Moves dead letters to rdq.due.
 --
---   run_ats           the earliest start of each task; null means now
+--   run_ats           the earliest start of each task; null means now. No task starts before its own run_at, except at
+--                     a time that a person has given for it alone, without a run
 --   give_up_at        the new deadline of all; by default each task gets its span again
 --   died_until        when the tasks were chosen. One that died later was redriven by somebody else, and is left out
 --   redrive_id        the id of the run, if there is one
@@ -85,9 +86,9 @@ begin
       array_agg(letter.ctid) as ctids,
       array_agg(letter.task_id) as ids,
       array_agg(rdq._new_ticket(
-        task_id => letter.task_id, queue => letter.queue, due_at => letter.start_at, life => letter.life + 1,
+        task_id => letter.task_id, queue => letter.queue, due_at => start.at, life => letter.life + 1,
         give_up_at => coalesce(
-          _redrive_letters.give_up_at, case when submitted.span > interval '0' then letter.start_at + submitted.span end
+          _redrive_letters.give_up_at, case when submitted.span > interval '0' then start.at + submitted.span end
         ),
         lane_id => letter.lane_id, seq => letter.seq
       )) as next_tickets,
@@ -97,18 +98,25 @@ begin
     from (
       select
         dead.ctid, dead.task_id, dead.queue, dead.life, dead.lane_id, dead.seq,
-        greatest(run_ats[width_bucket(dead.task_id, task_ids)], moment) as start_at
+        run_ats[width_bucket(dead.task_id, task_ids)] as run_at
       from rdq.dead
       where dead.task_id = any (task_ids) and (died_until is null or dead.dead_at <= died_until)
       order by dead.task_id
       for update skip locked
     ) letter
     cross join lateral (
-      select rdq._span(task.give_up_at, task.run_at, task.created_at) as span, task.dedupe_key is not null as has_key
+      select
+        rdq._span(task.give_up_at, task.run_at, task.created_at) as span, task.dedupe_key is not null as has_key,
+        task.run_at
       from rdq.task
       where task.id = letter.task_id
       limit 1
     ) submitted
+    cross join lateral (
+      select greatest(moment, letter.run_at, case
+        when letter.run_at is null or _redrive_letters.redrive_id is not null then submitted.run_at
+      end) as at
+    ) start
   )
   select
     candidates.ctids, candidates.ids, candidates.next_tickets, candidates.ids_with_key, candidates.ids_without_span,

@@ -30,19 +30,23 @@ create or replace function rdq.redrive(
   expected_redrive_count integer default null,
   out_of_order boolean default false,
   patch jsonb default null,
-  if_life integer default null
+  if_life integer default null,
+  keep_checkpoint boolean default false,
+  clear_checkpoint boolean default false
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
 language sql security definer
 set search_path = pg_catalog, pg_temp
 as $$
   select * from rdq.redrive(
     task_id, convert_to(payload, 'UTF8'), run_at, give_up_at, reason, content_type, headers,
-    to_queue, to_handler, to_handler_version, expected_redrive_count, out_of_order, patch, if_life
+    to_queue, to_handler, to_handler_version, expected_redrive_count, out_of_order, patch, if_life,
+    keep_checkpoint, clear_checkpoint
   )
 $$;
 
 comment on function rdq.redrive(
-  uuid, text, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer
+  uuid, text, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer,
+  boolean, boolean
 ) is
 'Puts one dead letter, archived or not, back into its queue with a new budget. Its id and its history stay. It also
 takes a broker''s letter whose success was only presumed. Letters that are parked behind it follow, in a run of their
@@ -50,11 +54,12 @@ own. If you redrive one that this run has sent already, you only get its state. 
 the task or its times, because they may need that change too.
 
 - `payload`, `content_type`, `headers`: replace those of the task. What you leave out stays the same, so give the
-  content type too if the new payload has another one. The audit keeps the old and the new values. The header
-  `rdq_settings` stays unless you give another.
+  content type too if the new payload has another one. The audit keeps the old and the new values. rdq''s own
+  headers, such as `rdq-unset`, stay unless you name them; an empty value removes one.
 - `patch`: instead of `payload`, a JSON merge patch (RFC 7396): its members replace those of the payload, and null
   removes one. All else stays, also what is hidden from you. Neither may contain `"[rdq:redacted]"`.
-- `run_at`: the earliest start
+- `run_at`: the earliest start. By default it is the task''s own `run_at`, or now if that has passed. `now()` runs a
+  scheduled task at once. A later time becomes its own `run_at`, and its own deadline moves along.
 - `give_up_at`: the new deadline. By default the task gets as much time as it had at first. A task that was
   submitted after its own deadline needs this argument.
 - `to_queue`, `to_handler`, `to_handler_version`: send the task to another place, permanently. Only its admins may move
@@ -62,12 +67,12 @@ the task or its times, because they may need that change too.
 - `if_life`: the `redrive_count` that you have seen. The call is refused if somebody else has
   redriven the task since, even if it has died again. `expected_redrive_count` is its older synonym.
 - `out_of_order`: allows a redrive into a strict lane that has not waited for the task
+- `keep_checkpoint`, `clear_checkpoint`: the task goes on from its checkpoint, or starts over. If it has one, another
+  payload, handler or version needs one of these. So does a checkpoint that was saved during a reverted redrive.
 
-A checkpoint stays, so another payload, handler or version raises a notice if the task has one. To start over, clear it
-with `rdq.set_checkpoint` first.
-
-Errors: RD001, RD002, RD003, RD004 (the task is not dead, was redriven since you looked, or would run out of order),
-RD006, RD007, RD008 (a live task has its dedupe key, and no strict lane waits for the letter), RD010.';
+Errors: RD001, RD002, RD003, RD004 (the task is not dead, was redriven since you looked, would run out of order,
+or its checkpoint needs a decision), RD006, RD007,
+RD008 (a live task has its dedupe key, and no strict lane waits for the letter), RD010.';
 
 create or replace function rdq.redrive(
   task_id uuid,
@@ -83,7 +88,9 @@ create or replace function rdq.redrive(
   expected_redrive_count integer default null,
   out_of_order boolean default false,
   patch jsonb default null,
-  if_life integer default null
+  if_life integer default null,
+  keep_checkpoint boolean default false,
+  clear_checkpoint boolean default false
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
@@ -94,6 +101,7 @@ declare
   is_unchanged constant boolean := num_nonnulls(
     payload, run_at, give_up_at, content_type, headers, to_queue, to_handler, to_handler_version, patch
   ) = 0;
+  clears constant boolean := rdq._clears_checkpoint(keep_checkpoint, clear_checkpoint);
   is_lane_head boolean;
   moved record;
   edit record;
@@ -114,7 +122,7 @@ begin
   if not rdq._lock_for_redrive(task.id, if_life => coalesce(if_life, expected_redrive_count)) then
     -- Step 6 starts a run for the parked letters of a lane. A caller who redrives those letters one by one races with
     -- that run. If the run was first, return the task's state instead of an error.
-    return query select followed.* from rdq._followed_its_head(task) followed where is_unchanged;
+    return query select followed.* from rdq._followed_its_head(task) followed where is_unchanged and clears is not true;
     if not found then
       perform rdq._refuse_to_redrive(task.id);
     end if;
@@ -126,7 +134,10 @@ begin
   task := rdq._task(task.id, capability => 'operator');
   perform rdq._check_move(task.queue, to_queue collate "C");  -- Only admins may move redacted payloads.
   payload := coalesce(rdq._patched(task, patch), rdq._framed_like(original => task.payload, payload => payload));
-  perform rdq._check_redriven(task, to_queue, payload, content_type, headers, run_at, give_up_at);
+  headers := rdq._edited_headers(task.headers, headers);
+  perform rdq._check_redriven(
+    task, to_queue, payload, content_type, headers, coalesce(run_at, task.run_at), give_up_at
+  );
 
   -- 4. Move the ticket to rdq.due. First read dead.blocks, which says that a strict lane waits for this letter: the
   -- move deletes that row.
@@ -144,15 +155,17 @@ begin
 
   -- 5. Edit the task, and audit the old and new values. No worker sees the new ticket before the commit.
   edit := rdq._edit(task, payload, content_type, headers);
+  if clears then
+    perform rdq._clear_checkpoints(rdq._new_run('redrive', reason), array[task.id]);
+  elsif clears is null and rdq._has_checkpoint(task.id)
+    and (edit.before ?| '{payload,handler,handler_version}' or rdq._has_doubted_checkpoint(task.id))
+  then
+    perform rdq._refuse_checkpoint(format('task %s has a checkpoint', task.id));
+  end if;
+  perform rdq._reschedule(task, run_at, give_up_at) where run_at > clock_timestamp();
   perform rdq._audit(
     'redrive', queue => task.queue, task_id => task.id, reason => reason, before => edit.before, after => edit.after
   );
-  if edit.before ?| '{payload,handler,handler_version}' and rdq._has_checkpoint(task.id) then
-    raise notice using errcode = 'RD002',
-      message = 'the task has a checkpoint, which is kept: it goes on from there, and may skip work that this edit '
-        'adds or changes',
-      hint = 'To start over, call rdq.set_checkpoint(task_id, null) before rdq.redrive, in the same transaction.';
-  end if;
 
   -- 6. Start a run for the letters that are parked behind this one. If this redrive has changed the task or its times,
   -- they may need the same change, so they stay dead.
@@ -164,7 +177,8 @@ end
 $$;
 
 comment on function rdq.redrive(
-  uuid, bytea, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer
+  uuid, bytea, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer,
+  boolean, boolean
 ) is
 'Takes a new payload of bytes.';
 
@@ -182,19 +196,23 @@ create or replace function rdq.redrive(
   expected_redrive_count integer default null,
   out_of_order boolean default false,
   patch jsonb default null,
-  if_life integer default null
+  if_life integer default null,
+  keep_checkpoint boolean default false,
+  clear_checkpoint boolean default false
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
 language sql security definer
 set search_path = pg_catalog, pg_temp
 as $$
   select * from rdq.redrive(
     task_id, convert_to(payload::text, 'UTF8'), run_at, give_up_at, reason, content_type, headers,
-    to_queue, to_handler, to_handler_version, expected_redrive_count, out_of_order, patch, if_life
+    to_queue, to_handler, to_handler_version, expected_redrive_count, out_of_order, patch, if_life,
+    keep_checkpoint, clear_checkpoint
   )
 $$;
 
 comment on function rdq.redrive(
-  uuid, json, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer
+  uuid, json, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer,
+  boolean, boolean
 ) is
 'Takes a new JSON payload, which is stored exactly as it was written.';
 
@@ -212,19 +230,23 @@ create or replace function rdq.redrive(
   expected_redrive_count integer default null,
   out_of_order boolean default false,
   patch jsonb default null,
-  if_life integer default null
+  if_life integer default null,
+  keep_checkpoint boolean default false,
+  clear_checkpoint boolean default false
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
 language sql security definer
 set search_path = pg_catalog, pg_temp
 as $$
   select * from rdq.redrive(
     task_id, convert_to(payload::text, 'UTF8'), run_at, give_up_at, reason, content_type, headers,
-    to_queue, to_handler, to_handler_version, expected_redrive_count, out_of_order, patch, if_life
+    to_queue, to_handler, to_handler_version, expected_redrive_count, out_of_order, patch, if_life,
+    keep_checkpoint, clear_checkpoint
   )
 $$;
 
 comment on function rdq.redrive(
-  uuid, jsonb, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer
+  uuid, jsonb, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer,
+  boolean, boolean
 ) is
 'Takes a new JSON payload.';
 

@@ -20,7 +20,8 @@ as $$
       ('slow_start', 'boolean', '{redrive}'), ('per_second', 'number', '{redrive}'), ('spread', 'duration', '{redrive}'),
       ('patch', 'patch', '{redrive}'), ('to_queue', 'text', '{redrive}'), ('to_handler', 'text', '{redrive}'),
       ('to_handler_version', 'text', '{redrive}'), ('out_of_order', 'boolean', '{redrive}'),
-      ('clear_checkpoint', 'boolean', '{redrive}')
+      ('keep_checkpoint', 'boolean', '{redrive}'), ('clear_checkpoint', 'boolean', '{redrive}'),
+      ('expired', 'boolean', '{redrive}')
   ) o (name, kind, verbs)
 $$;
 
@@ -81,11 +82,10 @@ declare
   warning text;
 begin
   perform rdq._run((criteria ->> 'redrive_id')::uuid, 'viewer', 'redrive') where criteria ? 'redrive_id';
-  perform rdq._check_ids(task_ids) where task_ids is not null;
   if criteria = '{}' and task_ids is null then
     raise sqlstate 'RD002' using
       message = 'the filter is empty',
-      hint = 'Give at least one condition, such as the queue, or task_ids that are not null. since => ''-infinity'' matches everything.';
+      hint = 'Give at least one condition, such as the queue, or task_ids. since => ''-infinity'' matches everything.';
   elsif rdq._is_shortened(criteria ->> 'fingerprint') then
     raise sqlstate 'RD002' using
       message = format('fingerprint is shortened: %s', criteria ->> 'fingerprint'),
@@ -122,7 +122,16 @@ begin
   run.to_handler := options ->> 'to_handler';
   run.to_handler_version := options ->> 'to_handler_version';
   run.out_of_order := (options ->> 'out_of_order')::boolean is true;
-  run.clear_checkpoint := nullif((options ->> 'clear_checkpoint')::boolean, false);
+  run.clear_checkpoint := rdq._clears_checkpoint(
+    keep => (options ->> 'keep_checkpoint')::boolean, clear => (options ->> 'clear_checkpoint')::boolean
+  );
+  if (options ->> 'expired')::boolean then
+    run.filter := run.filter || '{"expired": true}';
+  elsif rdq._leaves_expired(run) then
+    run.left_out := (
+      select jsonb_strip_nulls(jsonb_build_object('expired', nullif(count(*), 0))) from rdq._expired_letters(run)
+    );
+  end if;
   run.edit := case when run.patch is not null then 'patch' end;
   perform rdq._check_rate((options ->> 'spread')::interval, run.per_second), rdq._check_target(run.to_queue, run.to_handler, run.to_handler_version);
   return case when (options ->> 'slow_start')::boolean is not false then rdq._with_slow_start(run) else run end;
@@ -159,18 +168,18 @@ begin
 end
 $$;
 
--- Refuses (RD002) a null in the filter of a run, as from a subquery that found no row.
-create or replace function rdq._check_no_null(filter jsonb) returns void
-language plpgsql immutable
+-- Reads the parameter task_ids of a run: returns null if the caller has left it out. Refuses (RD002) a null, as from an
+-- array_agg of no rows, which would leave the filter alone. So the parameter has a default that no query yields: an
+-- array whose subscripts begin at 0.
+create or replace function rdq._read_ids(task_ids uuid[]) returns uuid[]
+language plpgsql stable
 as $$
-declare
-  key constant text := (select min(f.key) from jsonb_each(case jsonb_typeof(filter) when 'object' then filter end) f where f.value = 'null');
 begin
-  if key is not null then
-    raise sqlstate 'RD002' using
-      message = format('filter.%s is null', left(key, 60)),
-      hint = 'A condition that is ignored would select more than was meant. If you mean any value, leave the key out.';
+  if task_ids = '[0:0]={ffffffff-ffff-ffff-ffff-ffffffffffff}' then
+    return null;
   end if;
+  perform rdq._check_ids(task_ids);
+  return task_ids;
 end
 $$;
 
@@ -198,14 +207,16 @@ return array(
   where c.left_out is null
 );
 
--- Sets run.matched and run.left_out from counts, which has the rows of _choose() as a JSON array.
+-- Sets run.matched and adds to run.left_out from counts, which has the rows of _choose() as a JSON array.
 create or replace function rdq._with_counts(run rdq.run, counts jsonb) returns rdq.run
 language plpgsql stable
 as $$
 declare
   queues constant text[] := rdq._selected_queues(counts);
 begin
-  select coalesce(sum(c.tasks) filter (where c.left_out is null), 0), coalesce(jsonb_object_agg(c.left_out, c.tasks) filter (where c.left_out is not null), '{}')
+  select
+    coalesce(sum(c.tasks) filter (where c.left_out is null), 0),
+    run.left_out || coalesce(jsonb_object_agg(c.left_out, c.tasks) filter (where c.left_out is not null), '{}')
   into run.matched, run.left_out
   from (select c.left_out, sum(c.tasks) as tasks from jsonb_to_recordset(counts) c (left_out text, tasks bigint) group by 1) c;
   -- If all listed tasks are in one queue, put it into the filter, so that everybody who may see that queue sees the
@@ -233,6 +244,7 @@ begin
     perform rdq._check_in_order(run, task_ids) where not (run.filter ? 'lane' and run.matched > 0);
     perform rdq._check_fit(run, task_ids) where run.to_queue is not null;
     perform rdq._check_editable(run, task_ids, edits) where run.edit is not null;
+    perform rdq._check_checkpoints(run, task_ids) where rdq._outdates_checkpoints(run) and run.clear_checkpoint is null;
   end if;
 end
 $$;

@@ -9,7 +9,7 @@ create or replace function rdq.start_run(
   verb text,
   filter jsonb default '{}',
   options jsonb default '{}',
-  task_ids uuid[] default null,
+  task_ids uuid[] default '[0:0]={ffffffff-ffff-ffff-ffff-ffffffffffff}',
   patches jsonb[] default null,
   payloads jsonb[] default null,
   max_tasks integer default 1000
@@ -20,10 +20,11 @@ set lock_timeout = '5s'
 as $$
 declare
   given constant jsonb := rdq._read_options(verb, options);
-  run rdq.run := rdq._with_edits(rdq._requested(verb, filter, given, task_ids), task_ids, patches, payloads);
+  listed constant uuid[] := rdq._read_ids(task_ids);
+  run rdq.run := rdq._with_edits(rdq._requested(verb, filter, given, listed), listed, patches, payloads);
 begin
   perform rdq._check_count('max_tasks', max_tasks), rdq._check_no_null(filter);
-  run := rdq._start(run, given, task_ids, coalesce(patches, payloads), max_tasks);
+  run := rdq._start(run, given, listed, coalesce(patches, payloads), max_tasks);
   return query select run.run_id, run.state, run.matched, run.done, run.left_out;
 end
 $$;
@@ -35,7 +36,7 @@ and `rdq.tick` the others, so a run goes on without its caller.
 
 | `verb` | takes by a filter | and if `states` or an id names them |
 | --- | --- | --- |
-| `redrive` | `dead` letters but no cancelled ones, and `retrying` tasks, whose backoff it ends | `archived` |
+| `redrive` | `dead` letters but no cancelled or expired ones, and `retrying` tasks, whose backoff it ends | `archived` |
 | `cancel` | `waiting`, `retrying` and `running` tasks; with `retrying` go the `dead` letters that recovery may still send | |
 | `archive` | `dead` letters, unless a strict lane waits for them | |
 | `restore` | `archived` letters | |
@@ -43,7 +44,8 @@ and `rdq.tick` the others, so a run goes on without its caller.
 
 `filter` is that of `rdq.dlq_list`, and may have `states`. For a task that waits, the conditions on errors and times apply to its last
 failure, but a cancel goes by the time of the submit. Instead of a filter, or with one, `task_ids` lists up to a million tasks. One of
-the two is needed. Null is no list, so make one with `array(select ...)`: `array_agg` of no rows would leave the filter alone. `left_out` counts the ids that are not taken: by their state, or as `unknown`, `repeated` or `unmatched`.
+the two is needed. A null in either is refused; the default of `task_ids` stands for no list. `left_out` counts the ids
+that are not taken: by their state, or as `unknown`, `repeated` or `unmatched`.
 
 A purge or an archive by filter takes no letter that an unfinished redrive has yet to send, or would send again after a
 resume. It counts them as `redriving`: in `left_out`, or in `skipped_why` if the redrive begins later. By their ids, it
@@ -66,17 +68,21 @@ A redrive also takes:
   one patch or new payload for each of `task_ids`. The call is refused unless all can be edited, and each is edited when it is sent.
   A new payload cannot replace one of which something is hidden from you.
 - `to_queue`, `to_handler`, `to_handler_version`: send the tasks to another place, permanently. All payloads must fit that queue.
-- `clear_checkpoint`: each task starts over. Its checkpoint is cleared when it is sent, and no revert brings it back. Without
-  this, an edit or another handler or version keeps the checkpoint, and the call raises a notice if a task has one.
+- `keep_checkpoint` or `clear_checkpoint`: each task goes on from its checkpoint, or starts over. An edit or another
+  handler or version needs one of them if a task has a checkpoint. No revert brings a cleared one back.
+- `expired`: also sends the letters whose own deadline has passed, each with as much time as it had at first.
+  Without it, only their ids send them. They count as `expired`: in `left_out`, or in `skipped_why` if the deadline passes later.
 - `out_of_order`: allows letters that their strict lane has passed. Without it they refuse the call, or are left out if the filter has a `lane`.
 
+No task starts before its own `run_at`, and one that waits for that takes no place in a slow start.
 With an edit, a target or `clear_checkpoint`, retrying tasks are not taken. A redrive waits for paused queues. It skips a letter if a live task has its
 dedupe key, or if it was submitted after its own deadline. Every run returns to tasks that another transaction has locked.
 Letters that are parked behind one that it has sent join a redrive, without its edit and target, and count as `matched`.
-They stay if it edits or moves `task_ids`.
+They stay if it edits or moves `task_ids`, and from the first expired one on.
 `NOTIFY rdq_redrive` announces each change of a redrive''s state, and `rdq_run` those of other runs.
 
-Errors: RD001, RD002, RD003, RD004 (the precondition fails, or a task would run out of order), RD006, RD007, RD010, RD011
+Errors: RD001, RD002, RD003, RD004 (the precondition fails, a task would run out of order, or a checkpoint needs a
+decision), RD006, RD007, RD010, RD011
 (`request_id` was used with another verb, selection, patch or target).';
 
 -- Stores a requested run with the ids of its tasks, and does its first step, of up to max_tasks.
@@ -115,7 +121,6 @@ begin
     delete from rdq.batch b where b.run_id = run.run_id;
     return rdq._started_before(run, task_ids);
   end if;
-  perform rdq._warn_of_checkpoints(run, task_ids) where rdq._outdates_checkpoints(run);
   insert into rdq.run_edit (run_id, task_id, edit)
   select run.run_id, g.task_id, g.edit from unnest(task_ids, edits) g (task_id, edit)
   where edits is not null and (g.task_id in (select p.task_id from rdq._pending(run.run_id) p)) is true

@@ -66,7 +66,7 @@ $$;
 create or replace function rdq._criteria(run rdq.run) returns jsonb
 language sql stable
 return rdq._until(
-  case when run.verb = 'redrive' and not run.is_listed then rdq._redrivable(run.filter) else run.filter end,
+  case when run.verb = 'redrive' and not run.is_listed then rdq._redrivable(run.filter) else run.filter end - 'expired',
   run.began_at + interval '1 microsecond'
 );
 
@@ -124,18 +124,26 @@ $$;
 
 -- Returns the tickets of the dead letters that a run selects, as rows of rdq.archived; archived_at is null unless a
 -- letter is archived. Letters that recovery has sent for an extra attempt are included, although they are not in
--- rdq.dead.
+-- rdq.dead. Those that the run has left out as expired are not.
 create or replace function rdq._letters_of(run rdq.run, criteria jsonb, task_ids uuid[]) returns setof rdq.archived
 language sql stable
 -- The planner inlines this function into the calling query.
 as $$
-  select d.*, null::timestamptz from rdq._dead_matching(criteria, run.queues) d where 'dead' = any (run.states) and task_ids is null
-  union all
-  select a.* from rdq._archived_matching(criteria, run.queues) a where 'archived' = any (run.states) and task_ids is null
-  union all
-  select a.* from rdq._letters_among(task_ids, run.states) a where task_ids is not null and rdq._matches(rdq._letter(a), criteria, run.queues) is true
-  union all
-  select d.*, null from rdq._letters_out(task_ids) d where 'dead' = any (run.states) and rdq._matches(d, criteria, run.queues) is true
+  select l.*
+  from (
+    select d.*, null::timestamptz from rdq._dead_matching(criteria, run.queues) d
+    where 'dead' = any (run.states) and task_ids is null
+    union all
+    select a.* from rdq._archived_matching(criteria, run.queues) a
+    where 'archived' = any (run.states) and task_ids is null
+    union all
+    select a.* from rdq._letters_among(task_ids, run.states) a
+    where task_ids is not null and rdq._matches(rdq._letter(a), criteria, run.queues) is true
+    union all
+    select d.*, null from rdq._letters_out(task_ids) d
+    where 'dead' = any (run.states) and rdq._matches(d, criteria, run.queues) is true
+  ) l
+  where (run.left_out ? 'expired') is not true or l.task_id not in (select e.task_id from rdq._expired_letters(run) e)
 $$;
 
 -- Looks up tasks by id in rdq.dead if states has 'dead', and in rdq.archived if it has 'archived'. Returns their
@@ -207,7 +215,7 @@ begin
     left join lateral (
       select a from rdq._causing_attempt(k.task_id, k.life, counts_release) a where k.has_history
     ) f (failure) on true
-    cross join lateral (select t.handler, t.created_at from rdq.task t where t.id = k.task_id limit 1) t
+    cross join lateral (select t.handler, t.created_at, t.run_at from rdq.task t where t.id = k.task_id limit 1) t
     cross join lateral (
       select
         case when k.runs then 'running' when (f.failure).task_id is null then 'waiting' else 'retrying' end as state,
@@ -215,6 +223,8 @@ begin
     ) s
     where k.queue = any (queues) and (lane_ids is null or k.lane_id = any (lane_ids)) and s.state = any (run.states)
       and (k.has_history or 'waiting' = any (run.states))
+      -- A redrive ends a backoff, but not the wait for a task's own run_at.
+      and (run.verb = 'redrive' and t.run_at > run.began_at) is not true
       and s.at >= coalesce(rdq._bound(criteria, 'since'), '-infinity') and s.at < coalesce(rdq._bound(criteria, 'until'), 'infinity')
       and k.task_id not in (select o.task_id from rdq._letters_out(null) o)
       and rdq._matches(rdq._as_letter(k.task_id, k.queue, t.handler, k.life, k.lane_id, f.failure), conditions, null)

@@ -5,7 +5,8 @@ select
   r.run_id, r.verb, r.state, r.matched, r.done, (select coalesce(sum(s.value::bigint), 0)::bigint from jsonb_each(r.skipped_why) s) as skipped,
   r.succeeded + u.succeeded as succeeded, r.died + u.died as died, r.cancelled + u.cancelled as cancelled,
   case r.verb when 'redrive' then r.done - r.succeeded - r.died - r.cancelled - u.succeeded - u.died - u.cancelled else 0 end as undecided,
-  case when r.filter ? 'where' then rdq._shown_filter(r.filter) else r.filter end as filter, r.reason, r.actor, r.began_at, r.finished_at,
+  case when r.filter ? 'where' then rdq._shown_filter(r.filter) else r.filter end - 'expired' as filter,
+  r.reason, r.actor, r.began_at, r.finished_at,
   r as run
 from rdq.run r
 cross join lateral (
@@ -52,6 +53,7 @@ as $$
     nullif(concat_ws(
       '; ', coalesce(rdq._wait_in_words(w.code), r.state_reason),
       case when w.code in ('window', 'outcomes') then rdq._snoozes_in_words(r) end,
+      case when t.undecided > 0 then nullif(rdq._scheduled_by(r), 0) || ' scheduled for later' end,
       nullif(r.reverted, 0) || ' taken back by a revert'
     ), ''),
     t.matched, t.done, t.matched - t.done - t.skipped,
@@ -81,7 +83,8 @@ as $$
     jsonb_strip_nulls(jsonb_build_object(
       'slow_start', case t.verb when 'redrive' then r.window_growth is not null end, 'per_second', r.per_second, 'to_queue', r.to_queue,
       'to_handler', r.to_handler, 'to_handler_version', r.to_handler_version, 'out_of_order', nullif(r.out_of_order, false),
-      'clear_checkpoint', r.clear_checkpoint, 'recovery', nullif(r.is_recovery, false)
+      'keep_checkpoint', nullif(not r.clear_checkpoint, false), 'clear_checkpoint', nullif(r.clear_checkpoint, false),
+      'expired', r.filter -> 'expired', 'recovery', nullif(r.is_recovery, false)
     )),
     r.edit, rdq._shown_patch(r), t.reason, t.actor, t.began_at, t.finished_at
   from rdq._run(run_status.run_id, 'viewer') stored
@@ -107,7 +110,9 @@ comment on function rdq.run_status(uuid) is
   `in_doubt` or `target_gone`. After a pause or cancel, the sentence is the operator''s reason.
   For `window` and `outcomes`, it also counts the tasks that snooze, among 200.
 - `skipped_why`: `changed` by somebody else; `key_held`, because a live task has the dedupe key; `no_span`, because the task was submitted
-  after its own deadline; `withdrawn` by its producer; `out_of_order`; `blocking` a strict lane; or `redriving`,
+  after its own deadline; `expired`, because that has passed since the start; `checkpoint`, because that needs
+  `keep_checkpoint` or `clear_checkpoint`; `withdrawn` by its producer; `out_of_order`;
+  `blocking` a strict lane; or `redriving`,
   because a purge or an archive by filter leaves a letter to an unfinished redrive that has yet to send it
 - `max_out`: how many tasks its window lets out, or null if that is open
 - `held_up_by`: what keeps its tasks from starting, with the causes of `rdq.lanes`, such as `{"breaker": 20}`. It looks at 200 tasks.

@@ -33,7 +33,8 @@ begin
     return;
   end if;
   run := rdq._step(was, max_tasks);
-  handled := run.round_sent - was.round_sent + coalesce((run.skipped_why -> 'key_held')::bigint, 0) - coalesce((was.skipped_why -> 'key_held')::bigint, 0);
+  handled := greatest(run.round_sent - was.round_sent, run.done - was.done)
+    + coalesce((run.skipped_why -> 'key_held')::bigint, 0) - coalesce((was.skipped_why -> 'key_held')::bigint, 0);
   if run.verb = 'redrive' and run.state = 'DONE' and was.state <> 'DONE' and not run.is_recovery then
     perform rdq._audit_run(run, 'finish', null, run.done, after => rdq._audited_counts(run));
   end if;
@@ -188,6 +189,7 @@ $$;
 
 -- Records that a run has handled some tasks: stores them as a batch with this fate ('done', or why they were skipped),
 -- and updates the run's counts. Tasks in the state 'again' were recorded when they were first sent, and are ignored.
+-- 'scheduled' tasks are done too, but take no place in the window.
 create or replace function rdq._with_fate(run rdq.run, state text, fate text, task_ids uuid[]) returns rdq.run
 language plpgsql
 as $$
@@ -195,6 +197,12 @@ declare
   tasks constant integer := cardinality(task_ids);
 begin
   if state = 'again' then
+    return run;
+  end if;
+  if fate = 'scheduled' then
+    perform rdq._add_batch(run.run_id, 0, state, task_ids, 'done', waits_for => 'run_at');
+    run.done := run.done + tasks;
+    run.sent_at := clock_timestamp();
     return run;
   end if;
   perform rdq._add_batch(run.run_id, 0, state, task_ids, fate);
@@ -206,7 +214,12 @@ begin
   else
     run.skipped_why := run.skipped_why || jsonb_build_object(fate, coalesce((run.skipped_why -> fate)::bigint, 0) + tasks);
     perform rdq._audit_run(run, 'skip', w.reason, tasks, after => jsonb_build_object('task_ids', task_ids))
-    from (values ('key_held', 'a live task has the dedupe key'), ('no_span', 'it was submitted after its own deadline')) w (fate, reason)
+    from (
+      values
+        ('key_held', 'a live task has the dedupe key'), ('no_span', 'it was submitted after its own deadline'),
+        ('expired', 'its deadline has passed'),
+        ('checkpoint', 'its checkpoint was saved for another payload or handler')
+    ) w (fate, reason)
     where w.fate = _with_fate.fate;
   end if;
   return run;

@@ -24,7 +24,8 @@ return array(select v.verb from rdq._verbs() v);
 
 -- Applies the verb of a run to tasks that were selected in this state. Returns their ids grouped by fate: 'done',
 -- 'locked' by another transaction, 'changed' since they were selected, or the verb's reason to refuse, such as
--- 'key_held'. entry describes the row to write into the audit for each queue; null writes none.
+-- 'key_held'. Letters that were sent, but wait for their own run_at, have the fate 'scheduled'. entry describes the row
+-- to write into the audit for each queue; null writes none.
 create or replace function rdq._act(run rdq.run, state text, task_ids uuid[], entry jsonb default null)
 returns table (fate text, ids uuid[])
 language plpgsql
@@ -40,6 +41,7 @@ declare
   queues text[];
   refused uuid[];
   reasons text[];
+  staying record;
 begin
   perform rdq._analyze_flooded() where cardinality(task_ids) >= 100;
   -- If recovery has sent some of these letters for an extra attempt that has not started, put them back into rdq.dead,
@@ -67,7 +69,16 @@ begin
       perform rdq._recall(task_ids);
       select array_agg(h.task_id), array_agg(h.queue) into moved, queues from rdq._end_backoffs(run, task_ids) h;
     when run.verb = 'redrive' then
-      select r.* into moved, refused, reasons from rdq._send_letters(run, movable) r;
+      select coalesce(array_agg(s.task_id), '{}') as ids, array_agg(s.reason) as reasons into staying
+      from rdq._staying(run, state, movable) s;
+      movable := array(
+        select g.id from unnest(movable) with ordinality g (id, place)
+        where g.id not in (select unnest(staying.ids)) order by g.place
+      );
+      select r.moved, r.refused || staying.ids, r.reasons || staying.reasons into moved, refused, reasons
+      from rdq._send_letters(run, movable) r;
+      moved := case when 'scheduled' = any (reasons) then array(select unnest(moved) except select unnest(refused))
+        else moved end;
     when run.verb = 'cancel' then
       if run.run_id is not null then
         movable := array(select unnest(task_ids) except select rdq._redriven_since(task_ids, run.began_at));
@@ -148,16 +159,41 @@ begin
 end
 $$;
 
--- Redrives dead letters as a run says: at its pace, to its target and with its edit.
+-- Returns the letters that a redrive must not send although it has selected them, with the reason: 'expired', or
+-- 'checkpoint' if that does not fit the task and the caller has not said what becomes of it.
+create or replace function rdq._staying(run rdq.run, state text, task_ids uuid[])
+returns table (task_id uuid, reason text)
+language plpgsql stable
+-- Runs with the planner settings of _act().
+as $$
+begin
+  -- The caller has not named the parked letters that follow a head.
+  if rdq._leaves_expired(run) or state = 'parked' and not run.filter ? 'expired' then
+    return query select rdq._expired_among(task_ids, greatest(run.next_due_at, clock_timestamp())), 'expired';
+  end if;
+  if state <> 'parked' and run.clear_checkpoint is null and exists (select from rdq.saved_value) then
+    return query
+    select g.id, 'checkpoint'
+    from unnest(task_ids) g (id)
+    cross join lateral (select s.problem from rdq._saved_values(g.id) s where s.kind = 'checkpoint' limit 1) s
+    where rdq._outdates_checkpoints(run) or s.problem is not null;
+  end if;
+end
+$$;
+
+-- Redrives dead letters as a run says: at its pace, to its target and with its edit. refused and reasons have those
+-- that stay dead, and as 'scheduled' the moved ones that wait for their own run_at.
 create or replace function rdq._send_letters(run rdq.run, task_ids uuid[], out moved uuid[], out refused uuid[], out reasons text[])
 language plpgsql
 as $$
 declare
   start_at constant timestamptz := greatest(run.next_due_at, clock_timestamp());
+  paced_until constant timestamptz := start_at + coalesce(rdq._periods(cardinality(task_ids), run.per_second), '0');
+  soon constant interval := '1 second';
 begin
   select
-    array_agg(r.task_id) filter (where r.skipped is null), array_agg(r.task_id) filter (where r.skipped is not null),
-    array_agg(r.skipped) filter (where r.skipped is not null)
+    array_agg(r.task_id) filter (where r.skipped is null), array_agg(r.task_id) filter (where w.reason is not null),
+    array_agg(w.reason) filter (where w.reason is not null)
   into moved, refused, reasons
   from rdq._redrive_letters(
     task_ids,
@@ -167,7 +203,11 @@ begin
     died_until => run.began_at, redrive_id => run.run_id, to_queue => run.to_queue, to_handler => run.to_handler,
     to_handler_version => run.to_handler_version, out_of_order => run.out_of_order,
     overrules_until => rdq._overrules_until(run)
-  ) r;
+  ) r
+  cross join lateral (
+    select case when r.due_at > greatest(paced_until, clock_timestamp()) + soon then 'scheduled' else r.skipped end
+    offset 0
+  ) w (reason);
   perform rdq._apply_edits(run, moved) where run.edit is not null and moved is not null;
   perform rdq._clear_checkpoints(run, moved) where run.clear_checkpoint;
 end

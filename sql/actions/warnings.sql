@@ -51,6 +51,7 @@ begin
       select
         least(stride * count(*) filter (where t.give_up_at < clock_timestamp() and t.span > interval '0'), run.matched) as too_late,
         least(stride * count(*) filter (where t.span <= interval '0'), run.matched) as no_span,
+        least(stride * count(*) filter (where t.run_at > clock_timestamp()), run.matched) as scheduled,
         least(stride * count(*) filter (where t.span > interval '0' and t.span < short), run.matched) as short_span,
         least(stride * count(*) filter (
           where t.dedupe_key is not null and (d.blocks and d.queue = coalesce(run.to_queue, d.queue)) is not true
@@ -62,7 +63,7 @@ begin
         least(stride * count(*) filter (where t.withdrawn_at <= rdq._overrules_until(run)), run.matched) as overruled
       from sample d
       cross join lateral (
-        select t.give_up_at, t.dedupe_key, rdq._span(t.give_up_at, t.run_at, t.created_at) as span, case
+        select t.give_up_at, t.run_at, t.dedupe_key, rdq._span(t.give_up_at, t.run_at, t.created_at) as span, case
           when t.dedupe_key is not null and exists (select from rdq.withdrawal) then rdq._withdrawn_at(t.id, d.life)
         end as withdrawn_at
         from rdq.task t
@@ -112,7 +113,7 @@ begin
         ((run.left_out -> 'out_of_order')::bigint, null,
           '{is|are} left out, because {its|their} strict lane has gone on: to send {it|them} anyway, allow a redrive out of order'),
         (case when run.to_queue is null and rdq._takes_parked(run) then p.followed end, null,
-          '{has|have} parked letters behind {it|them}, which will all follow'),
+          '{has|have} parked letters behind {it|them}, which will follow'),
         (c.permanent, null,
           'failed as PERMANENT: {it|they} will die again unless the code, the service that it calls or the payload has changed'),
         (c.ambiguous, null, 'failed as AMBIGUOUS: {its|their} work may have been done already, and a redrive may do it again'),
@@ -120,6 +121,9 @@ begin
         (s.key_held, about, '{has|have} a dedupe key that a live task has now: {it|they} will be skipped'),
         (s.withdrawn, about, '{was|were} withdrawn and will be skipped: to redrive {it|them}, select {it|them} by id'),
         (s.overruled, about, '{was|were} withdrawn by {its|their} producer, and may run after a replacement'),
+        (s.scheduled, about,
+          '{is|are} scheduled for later, and {keeps its|keep their} start: '
+          'to run one now, redrive it alone with a run_at'),
         (s.too_late, about,
           'had a deadline that has passed: {it|each} gets as much time again; check that a late result is still useful'),
         (s.short_span, about,
@@ -157,7 +161,7 @@ begin
 end
 $$;
 
--- Returns the warnings about a redrive's edit: kept checkpoints, and three likely mistakes in a patch. It replaces a
+-- Returns the warnings about a redrive's edit: doubted checkpoints, and three likely mistakes in a patch. It replaces a
 -- whole array; it has a name such as "a.b" that was meant as a path; or it overwrites a field that has different values
 -- in a sample of the tasks. Slow start cannot catch these, because the receiver may accept a wrong payload.
 create or replace function rdq._edit_warnings(run rdq.run, task_ids uuid[]) returns text[]
@@ -171,7 +175,13 @@ declare
   sample constant uuid[] := array(
     select d.task_id from rdq._letters_of(run, criteria, task_ids) d where run.patch is not null order by uuid_hash_extended(d.task_id, 0) limit 1000
   );
-  of_checkpoints constant text[] := rdq._checkpoint_warnings(run, criteria, task_ids);
+  of_checkpoints constant text[] := array(
+    select rdq._doubted_checkpoints_in_words(count(*))
+    from rdq._letters_of(run, criteria, task_ids) d
+    where run.clear_checkpoint is null and exists (select from rdq.saved_value)
+      and d.life > 0 and rdq._has_doubted_checkpoint(d.task_id)
+    having count(*) > 0
+  );
 begin
   if run.patch is null then
     return of_checkpoints;
@@ -207,57 +217,6 @@ begin
 end
 $$;
 
--- Warns of checkpoints that were saved for another payload or handler than their tasks will have.
-create or replace function rdq._checkpoint_warnings(run rdq.run, criteria jsonb, task_ids uuid[]) returns text[]
-language plpgsql stable
--- Runs with the planner settings of _edit_warnings().
-as $$
-begin
-  if run.clear_checkpoint then
-    return '{}';
-  elsif not rdq._outdates_checkpoints(run) then
-    return array(
-      select rdq._doubted_checkpoints_in_words(count(*))
-      from rdq._letters_of(run, criteria, task_ids) d
-      where exists (select from rdq.saved_value) and d.life > 0 and rdq._has_doubted_checkpoint(d.task_id)
-      having count(*) > 0
-    );
-  end if;
-  -- Count all letters, not a sample: a single task with a checkpoint, such as a half-sent mailing, must not be missed.
-  return array(
-    select count(*) || rdq._inflected(
-      ' {has|have} a checkpoint, which is kept: {it goes|they go} on from there, and may skip work that this edit adds '
-      'or changes; to start over, give the option clear_checkpoint', count(*)
-    )
-    from rdq._letters_of(run, criteria, task_ids) d
-    cross join lateral rdq._saved_values(d.task_id) s
-    where exists (select from rdq.saved_value) and s.kind = 'checkpoint'
-    having count(*) > 0
-  );
-end
-$$;
-
--- Tells whether a run gives its tasks another payload, handler or version than their checkpoints were saved for.
-create or replace function rdq._outdates_checkpoints(run rdq.run) returns boolean
-language sql immutable
-return num_nonnulls(run.patch, run.edit, run.to_handler, run.to_handler_version) > 0;
-
--- Raises what _checkpoint_warnings() says as notices, for whoever starts a run without a preview.
-create or replace function rdq._warn_of_checkpoints(run rdq.run, task_ids uuid[]) returns void
-language plpgsql stable
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
-as $$
-declare
-  warning text;
-begin
-  foreach warning in array rdq._checkpoint_warnings(run, rdq._criteria(run), task_ids) loop
-    raise notice '%', warning using errcode = 'RD002';
-  end loop;
-end
-$$;
-
 -- Returns the warning that this many tasks keep a checkpoint from a redrive with another payload or handler; null for
 -- 0.
 create or replace function rdq._doubted_checkpoints_in_words(tasks bigint) returns text
@@ -265,8 +224,8 @@ language plpgsql stable
 as $$
 begin
   return nullif(tasks, 0) || rdq._inflected(
-    ' {has|have} a checkpoint from a redrive with another payload or handler, and may skip work: set or clear it '
-    'before you redrive {the task|them}', tasks
+    ' {has|have} a checkpoint from a redrive with another payload or handler, so a redrive skips {it|them} unless you '
+    'give keep_checkpoint or clear_checkpoint', tasks
   );
 end
 $$;

@@ -10,6 +10,8 @@
 -- A task that snoozes has proved nothing. A slow start sends another task in its place, or ten long snoozes would hold
 -- up all the rest. _places_of_snoozes() limits these replacements, in case the tasks fail after their snoozes.
 --
+-- A task that waits for its own run_at takes no place, and does not count in round_sent.
+--
 -- A resume begins a new round: the window shrinks to its first size, and the counts round_* of rdq.run restart at zero.
 -- A slow start then sends a new sample of first tasks, then the rest, and last the tasks that were failing or dead, so
 -- that a few hopeless tasks cannot halt every round. If the run keeps an order (in_order), the failed tasks come first.
@@ -245,7 +247,7 @@ $$;
 
 -- Sends again the tasks that failed in an earlier round of a resumed run: redrives those that are dead, and makes those
 -- that wait for a retry due. It skips tasks that somebody else has redriven, cancelled or archived since, tasks that
--- snooze, and letters whose edit was reverted.
+-- snooze, letters whose edit was reverted, and those that have expired meanwhile.
 create or replace function rdq._send_again(run rdq.run, task_ids uuid[]) returns rdq.run
 language plpgsql
 set enable_seqscan = off
@@ -259,6 +261,7 @@ declare
     from unnest(task_ids) g (id)
     cross join lateral (select d as letter from rdq.dead d where d.task_id = g.id and (d.redrive_id = run.run_id and d.reason <> 'CANCELLED') is true limit 1) d
     where not rdq._was_reverted(g.id, (d.letter).dead_at)
+      and g.id not in (select rdq._expired_among(task_ids, clock_timestamp()) where rdq._leaves_expired(run))
   );
   failing constant uuid[] := array(
     select g.id

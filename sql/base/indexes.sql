@@ -60,6 +60,8 @@ as $$
         'create index dead_by_redrive on rdq.dead (redrive_id, dead_at, task_id) where redrive_id is not null'),
       ('dead', 'dead_by_time', 'create index dead_by_time on rdq.dead (dead_at, task_id)'),
       ('dead', 'dead_pkey', 'primary key (task_id)'),
+      ('dead', 'dead_to_retain',
+        'create index dead_to_retain on rdq.dead (queue, dead_at) where not coalesce(blocks, false)'),
       ('dead', 'dead_to_withdraw',
         'create index dead_to_withdraw on rdq.dead (hashtextextended(queue, 0::bigint), task_id) where '
         'coalesce(blocks or reason <> ''CANCELLED'', false)'),

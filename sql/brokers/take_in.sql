@@ -91,7 +91,7 @@ repeated. `letters` is an array of objects, and the other two arrays have an ele
   Recovery goes by what `rdq.origins` is told.
 - `may_differ`: true if the payload is only the consumer''s copy, which may lack fields. Recovery leaves it out, until `rdq.review_letters`
   is told otherwise.
-- `expires_at`: in seconds since 1970. Recovery does not send it later than that; a redrive does.
+- `expires_at`: in seconds since 1970. That is its deadline for recovery, and for a redrive by filter.
 - `failed_at`: in seconds since 1970; now if it is missing or in the future
 - `error`: `{"type", "message", "stack", "detail", "cause"}`. With `"class": "PERMANENT"`, it is never retried unasked.
 - `destination`: where it would be sent

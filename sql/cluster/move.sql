@@ -203,8 +203,10 @@ begin
     end if;
     perform rdq._check_envelope(envelope);
     id := envelope ->> 'id';
-    -- Skip a dead letter that is older than keep_dead: retention was about to delete it on the old node.
-    continue when (envelope #>> '{dead,dead_at}')::timestamptz < clock_timestamp() - (rdq._queue(envelope ->> 'queue')).keep_dead;
+    -- Skip a dead letter that is older than keep_dead: retention was about to delete it on the old node,
+    -- unless its strict lane waits for it.
+    continue when (envelope #>> '{dead,dead_at}')::timestamptz < clock_timestamp() - (rdq._queue(envelope ->> 'queue')).keep_dead
+      and envelope #> '{dead,blocks}' is distinct from 'true';
     -- The id may exist here already: from a drain that was interrupted, or from a submit that a producer has repeated
     -- since the routing key moved. Then the copy that has come further is kept.
     if not rdq._import_task(envelope) then

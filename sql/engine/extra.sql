@@ -231,7 +231,7 @@ $$;
 create or replace function rdq._deadline(life integer, submitted timestamptz, last rdq.attempt) returns timestamptz
 language sql immutable
 -- Only the ticket has the deadline that a redrive has given, so the attempts of later lives repeat it. In the first life, they
--- repeat the "expires" of work that its producer gave up, which binds recovery and no redrive.
+-- repeat the "expires" of work that its producer gave up, which binds recovery, but no task that was redriven.
 return case when life = 0 then least(last.life_deadline, submitted) when last.life = life then last.life_deadline else submitted end;
 
 -- Puts back those of the tasks that wait for an extra attempt, and returns their ids. Skips locked tickets.

@@ -76,7 +76,9 @@ begin
         when failed.error_class = 'PERMANENT' then rdq._refusal_in(errors, failed.number)
         when rdq._is_classified(coalesce(failed.gave_up, errors[failed.number])) then false
       end as is_refusal,
-      rdq._zoned_time('error.gave_up.expires', failed.gave_up ->> 'expires') as life_deadline
+      rdq._zoned_time('error.gave_up.expires', case
+        when errors[failed.number] ->> 'class' = 'PERMANENT' then errors[failed.number] #>> '{gave_up,expires}'
+      end) as life_deadline
     from failed
   )
   select

@@ -64,7 +64,7 @@ begin
     where (w.queue = any (queues)) is true and not exists (select from rdq.upkeep_mark m where m.queue = w.queue)
   loop
     pages_before := rdq._upkeep_pages_read();
-    -- Reads due_by_deadline, attempt_by_success, dead_by_queue and claim_request_by_time from their lower ends.
+    -- Reads due_by_deadline, attempt_by_success, dead_to_retain and claim_request_by_time from their lower ends.
     select
       name, moment,
       least(moment, (
@@ -74,7 +74,10 @@ begin
         select a.finished_at from rdq.attempt a where a.queue = name and a.outcome = 'SUCCEEDED' order by 1 limit 1
       )),
       -- With "= any", dead_by_time does not have this order.
-      least(moment, (select d.dead_at from rdq.dead d where d.queue = any (array[name]) order by d.queue, 1 limit 1)),
+      least(moment, (
+        select d.dead_at from rdq.dead d
+        where d.queue = any (array[name]) and not coalesce(d.blocks, false) order by d.queue, 1 limit 1
+      )),
       least(moment, (select r.checked_at from rdq.claim_request r where r.queue = name order by 1 limit 1))
     into mark.queue, mark.looked_at, mark.deadlines_from, mark.successes_from, mark.deaths_from, mark.requests_from;
     if rdq._upkeep_pages_read() - pages_before >= worth_pages then

@@ -310,15 +310,15 @@ begin
     )
     select array_agg(rdq._new_ticket(
       x.task_id, x.queue, life => x.life, lane_id => x.lane_id, seq => x.seq,
-      -- A snooze or a Retry-After still holds.
-      due_at => greatest(clock_timestamp(), case when (a.last).life = x.life then (a.last).asked_until end),
+      -- Its run_at, a snooze or a Retry-After still holds.
+      due_at => greatest(clock_timestamp(), t.run_at, case when (a.last).life = x.life then (a.last).asked_until end),
       give_up_at => coalesce(
         (select k.give_up_at from rdq._kept_deadline(x.task_id, x.life) k), rdq._deadline(x.life, t.give_up_at, a.last)
       )
     ))
     into parked
     from taken x
-    cross join lateral (select t.give_up_at from rdq.task t where t.id = x.task_id limit 1) t
+    cross join lateral (select t.give_up_at, t.run_at from rdq.task t where t.id = x.task_id limit 1) t
     left join lateral (
       select a as last from rdq.attempt a where a.task_id = x.task_id order by a.attempt_no desc limit 1
     ) a on true;

@@ -13,7 +13,7 @@ declare
   last record;
 begin
   select t.created_at, t.run_at into task from rdq.task t where t.id = ticket.task_id;
-  if ticket.life = 0 and ticket.due_at <= task.run_at then
+  if ticket.due_at = task.run_at or ticket.life = 0 and ticket.due_at < task.run_at then
     return null;
   end if;
   select a.life, a.started_at, a.finished_at into last from rdq.attempt a where a.task_id = ticket.task_id order by a.attempt_no desc limit 1;

@@ -65,6 +65,9 @@ begin
         as followed,
       rdq._incident_is_paused(i) as is_paused,
       exists (select from rdq._incident_letters(i, 1) d where rdq._may_have_happened(d)) as is_in_doubt,
+      exists (
+        select from rdq._expired_among(array(select d.task_id from rdq._incident_letters(i, 1) d), clock_timestamp())
+      ) as has_expired,
       -- False for an incident whose end was announced before the newest incident of its destination began. It is only
       -- still open for a task that never succeeds, and its deliveries do not belong to this outage.
       (i.resolved_at between i.began_at and max(i.began_at) over (partition by i.destination)) is not true as is_current,
@@ -76,6 +79,7 @@ begin
     array_remove(array_agg(distinct left(i.lane, 200)), null) as lanes, count(distinct i.destination) as places,
     min(i.began_at) filter (where i.is_current) as since, array_agg(distinct i.handler) as handlers,
     max(greatest(i.reported_at, i.failed_again_at, i.healed_at)) as tried_at, bool_or(i.is_in_doubt) as is_in_doubt,
+    bool_or(i.has_expired) as has_expired,
     bool_and(i.is_paused) as are_all_paused, bool_or(i.is_paused and i.followed + i.waiting > 0) as has_paused,
     array_agg(distinct i.fingerprint) as fingerprints, bool_or(i.is_current and i.resolved_at > i.began_at) as is_partly_over,
     array_agg(distinct i.cause) filter (where i.dead + i.waiting > 0) as causes, sum(i.dead)::bigint as dead,
@@ -162,6 +166,9 @@ begin
       case when s.dead = 0 then ' They need no redrive. To send them sooner: `' else ' To send them: `' end
         || command || '`',
       case when command is not null and s.is_in_doubt then E'\nSome of their attempts may have taken effect.' end,
+      case when command is not null and s.has_expired then
+        E'\nIt leaves out those whose deadline has passed, unless you add `--expired`.'
+      end,
       E'\n' || rdq._with_noun(nullif(s.lost, 0), 'task', 'tasks')
         || format(' died of another error instead. See `rdq-runner causes --queue %s`', first.queue),
       E'\nStill dead there of another cause, which is recovering: ' || rdq._with_noun(nullif(beside, 0), 'task', 'tasks') || '.',

@@ -7,6 +7,53 @@ language sql immutable
 -- A cancelled task keeps the fingerprint, class and type of its last failure. So a filter on those would select it too.
 return case when filter ?| '{dead_reason,task_ids}' then filter else filter || '{"except_reason": "CANCELLED"}' end;
 
+-- Returns those of some tasks whose own deadline has passed at a moment, some perhaps twice. That is give_up_at, or the
+-- expiry that came with a submitted failure, such as the "expires" of Celery. A task that was submitted after its
+-- give_up_at is not among them: no option of a run sends it.
+create or replace function rdq._expired_among(task_ids uuid[], moment timestamptz) returns setof uuid
+language plpgsql stable
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  pages_per_lookup constant bigint := 4;
+  -- A table is read whole if it is smaller than what lookups in its primary key would read.
+  lookup_bytes constant bigint := pages_per_lookup * cardinality(task_ids) * current_setting('block_size')::integer;
+begin
+  if pg_relation_size('rdq.task') < lookup_bytes then
+    return query
+    select t.id
+    from rdq.task t
+    where t.give_up_at <= moment and t.give_up_at > coalesce(t.run_at, t.created_at)
+      and (t.id in (select unnest(task_ids))) is true;
+  else
+    return query
+    select t.id
+    from unnest(task_ids) g (id)
+    cross join lateral (select t.id, t.give_up_at, t.run_at, t.created_at from rdq.task t where t.id = g.id limit 1) t
+    where t.give_up_at <= moment and t.give_up_at > coalesce(t.run_at, t.created_at);
+  end if;
+  -- Only a submitted failure is a failed attempt without a start.
+  if pg_relation_size('rdq.attempt') < lookup_bytes then
+    return query
+    select a.task_id
+    from rdq.attempt a
+    where (a.attempt_no = 1 and a.outcome = 'FAILED' and a.started_at is null and a.life_deadline <= moment
+      and a.task_id in (select unnest(task_ids))) is true;
+  else
+    return query
+    select g.id
+    from unnest(task_ids) g (id)
+    where (
+      select a.outcome = 'FAILED' and a.started_at is null and a.life_deadline <= moment
+      from rdq.attempt a where a.task_id = g.id and a.attempt_no = 1
+    );
+  end if;
+end
+$$;
+
 -- Returns the matching dead letters that died first.
 create or replace function rdq._oldest_dead(filter jsonb, patterns text[], max_rows integer) returns setof uuid
 language plpgsql stable
@@ -41,6 +88,23 @@ begin
       hint = 'Give array(select task_id from ...). Unlike array_agg, that is empty and not null if nothing matches.';
   elsif task_ids = '{}' then
     raise notice 'task_ids is empty, so there is nothing to do';
+  end if;
+end
+$$;
+
+-- Refuses (RD002) a null in the filter of a run or an export, as from a subquery that found no row.
+create or replace function rdq._check_no_null(filter jsonb) returns void
+language plpgsql immutable
+as $$
+declare
+  key constant text := (
+    select min(f.key) from jsonb_each(case jsonb_typeof(filter) when 'object' then filter end) f where f.value = 'null'
+  );
+begin
+  if key is not null then
+    raise sqlstate 'RD002' using
+      message = format('filter.%s is null', left(key, 60)),
+      hint = 'A condition that is ignored would select more than was meant. If you mean any value, leave the key out.';
   end if;
 end
 $$;

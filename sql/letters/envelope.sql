@@ -106,6 +106,7 @@ declare
   bytes bigint := 0;
   listed integer := 0;
 begin
+  perform rdq._check_no_null(filter);
   if after is null and archived then
     select count(*) into matched from rdq._archived_matching(selection, patterns);
   elsif after is null then
@@ -144,7 +145,8 @@ $$;
 
 comment on function rdq.dlq_export(jsonb, text, boolean) is
 'Returns the envelopes of the dead letters that match a filter, newest first; with `archived`, those of the archived ones
-instead. The filter is that of `rdq.dlq_list`. A page ends after 1,000 envelopes or 4 MiB. Give the value of `page` in
+instead. The filter is that of `rdq.dlq_list`, but refuses a null.
+A page ends after 1,000 envelopes or 4 MiB. Give the value of `page` in
 its last row as `after`, until no row is returned. `is_whole` is false if something is hidden from you, so that
 `rdq.import_tasks` would refuse the envelope. On the first page, `matched` is the number of all matches.
 

@@ -352,7 +352,7 @@ begin
     letter.message := left(letter.message, 200);
     letter.code_version := rdq._clip(letter.code_version, 960);
     letter.blocks := case when letter.blocks then rdq._waits_for_dead(settings) else letter.blocks end;
-    if letter.dead_at < clock_timestamp() - settings.keep_dead then
+    if letter.dead_at < clock_timestamp() - settings.keep_dead and letter.blocks is not true then
       raise sqlstate 'RD004' using
         message = format('task %s died longer ago than keep_dead of queue "%s", so it would be deleted at once', id, settings.queue),
         hint = 'Raise keep_dead first, with rdq.alter_queue.';

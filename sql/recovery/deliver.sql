@@ -175,7 +175,11 @@ begin
   select array_agg(c.ticket) filter (where c.goes), bool_or(c.follows) is true into tickets, has_more
   from (
     select
-      rdq._new_ticket(c.task_id, recovery.queue, clock_timestamp(), c.life, c.give_up_at, c.lane_id, c.seq) as ticket,
+      rdq._new_ticket(
+        c.task_id, recovery.queue,
+        greatest(clock_timestamp(), (select t.run_at from rdq.task t where t.id = c.task_id)),
+        c.life, c.give_up_at, c.lane_id, c.seq
+      ) as ticket,
       bool_and(c.verdict in ('now', 'later') and (c.letter).reason is not distinct from 'BEHIND') over line as follows,
       bool_and(c.verdict = 'now' and (c.letter).reason is not distinct from 'BEHIND' and c.task_id in (select unnest(locked))) over line as goes
     from rdq._eligibility(recovery.queue, next) c

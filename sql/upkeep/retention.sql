@@ -27,7 +27,7 @@ as $$
 declare
   moment constant timestamptz := clock_timestamp();
 begin
-  -- Reads attempt_by_success and dead_by_queue from the points that engine/upkeep_mark.sql has stored, and
+  -- Reads attempt_by_success and dead_to_retain from the points that engine/upkeep_mark.sql has stored, and
   -- archived_by_queue from its beginning, for one queue at a time.
   return query
   select q.queue, e.task_ids, e.setting
@@ -58,6 +58,7 @@ begin
       select d.task_id
       from rdq.dead d
       where d.queue = q.queue and d.dead_at >= m.deaths_from and d.dead_at < moment - q.keep_dead
+        and not coalesce(d.blocks, false)
         -- Keep the letters that died before an unfinished redrive began, because it may still send them.
         and d.dead_at > (select rdq._redriving_until(q.queue))
       order by d.dead_at
@@ -81,7 +82,7 @@ $$;
 
 -- Deletes ended tasks whose retention has passed, with a row of the audit for each batch of a queue. Succeeded tasks
 -- are deleted in batches, at most one hour late. Dead letters are deleted only if keep_dead is set, and not while an
--- unfinished redrive of their queue may still send them.
+-- unfinished redrive of their queue may still send them, or while their strict lane waits for them.
 create or replace function rdq._retain_queue(queue text, max_tasks integer, inout bytes_left bigint, out total integer)
 language plpgsql
 as $$

@@ -126,6 +126,11 @@ begin
   cross join lateral (
     select coalesce(c.facts, '{}') || jsonb_build_object(
       'began', case when c.began_at <= clock_timestamp() - notable_span then c.began_at end,
+      'has_expired', (
+        select true
+        from rdq._expired_among(array(select (l.latest).task_id from left_dead l), clock_timestamp())
+        limit 1
+      ),
       'may_have_happened', (
         select true from left_dead l where l.may_have_happened
         union all
@@ -269,11 +274,13 @@ as $$
     ('no_intake', true, 'Start the intake of this queue.', 'Until then, no letter goes back to its broker.'),
     ('dead', true, 'Redrive what stays dead, once the cause is gone.',
       'It has dead letters that rdq will not send by itself.[{may_have_happened:if} Some of their attempts may '
-      'have taken effect, so check that first.]'),
+      'have taken effect, so check that first.][{has_expired:if} A redrive leaves out those whose deadline has '
+      'passed, unless you give the option expired.]'),
     ('over', true,
       'Redrive[{may_have_happened:if} what is safe to repeat]: the cause is probably over[ in lane {lane}].',
       'rdq will not send these dead letters by itself.[{may_have_happened:if} Some of their attempts may have '
-      'taken effect, so check that first.]'),
+      'taken effect, so check that first.][{has_expired:if} A redrive leaves out those whose deadline has passed, '
+      'unless you give the option expired.]'),
     ('lasting', true, 'Find out why this lasts.[ It began {began:relative}.]',
       'Its calls have failed for hours. A wrong address, or too short a timeout, can fail like an outage.'),
     ('probing', false, 'Check on the service if this lasts.[ It began {began:relative}.]', format(

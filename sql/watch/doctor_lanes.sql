@@ -40,8 +40,11 @@ as $$
   select
     rdq._lane_name(l.id), count(*) over (),
     format('keeps a strict order, and has stopped at the dead letter %s', h.task_id),
-    format(case (select x.reason from rdq.dead x where x.task_id = h.task_id)
-      when 'CANCELLED' then 'select rdq.skip(%1$L);  -- it was cancelled; or run it after all: select * from rdq.redrive(%1$L);'
+    format(case
+      when (select x.reason from rdq.dead x where x.task_id = h.task_id) = 'CANCELLED' then
+        'select rdq.skip(%1$L);  -- it was cancelled; or run it after all: select * from rdq.redrive(%1$L);'
+      when exists (select from rdq._expired_among(array[h.task_id], clock_timestamp())) then
+        'select rdq.skip(%1$L);  -- its deadline has passed; or run it after all: select * from rdq.redrive(%1$L);'
       else 'select rdq.start_run(''redrive'', jsonb_build_object(''queue'', queue, ''lane'', lane)) from rdq.tasks where task_id = %1$L;'
         '  -- fix the cause first; or go on without it: select rdq.skip(%1$L);'
     end, h.task_id)

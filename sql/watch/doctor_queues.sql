@@ -316,7 +316,13 @@ as $$
   with queue as materialized (
     select
       q.queue, q.keep_dead, rdq._keep_succeeded(q) as keep_succeeded,
-      statement_timestamp() - d.oldest_dead_at as dead_for, statement_timestamp() - a.finished_at as succeeded_for
+      statement_timestamp() - d.oldest_dead_at as dead_for, statement_timestamp() - a.finished_at as succeeded_for,
+      -- Reads dead_to_retain, which lacks the letters that retention spares for their strict lanes.
+      statement_timestamp() - (
+        select x.dead_at from rdq.dead x
+        where q.keep_dead is not null and x.queue = any (array[q.queue]) and not coalesce(x.blocks, false)
+        order by x.queue, x.dead_at limit 1
+      ) as deletable_for
     from rdq.queue q
     join rdq._queue_counts d on d.queue = q.queue
     left join lateral (
@@ -352,7 +358,7 @@ as $$
     format('select * from rdq.tick(10000, array[%L]);  -- repeat until it purges none; a runner does this, and so does rdq-server --upkeep', q.queue)
   from queue q
   cross join lateral (
-    values ('tasks that succeeded', q.keep_succeeded, q.succeeded_for), ('dead letters', q.keep_dead, q.dead_for)
+    values ('tasks that succeeded', q.keep_succeeded, q.succeeded_for), ('dead letters', q.keep_dead, q.deletable_for)
   ) e (what, keep, ended_for)
   -- Two hours of slack, because a tick may delete succeeded tasks up to an hour late.
   where e.ended_for > e.keep + interval '2 hours'

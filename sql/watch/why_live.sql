@@ -179,6 +179,7 @@ begin
       ) then 'opening'
       when code = 'dead_head' and (select x.reason from rdq.dead x where x.task_id = head) = 'CANCELLED'
         then 'cancelled'
+      when code = 'dead_head' and exists (select from rdq._expired_among(array[head], clock_timestamp())) then 'expired'
       when code = 'dead_head' and rdq._recover_until(task.queue, head) is not null then 'recovering'
       when code = 'order' and exists (
         select from rdq.due d, rdq._why_unfit(rdq._task(head), d) where d.task_id = head

@@ -134,6 +134,9 @@ as $$
       'Its lane keeps a strict order, and an earlier task is a dead letter. The lane goes on if recovery delivers '
         'that one.',
       'See what that task waits for. You can also redrive the lane, or skip that task.'),
+    ('dead_head', 'expired', '{skip_head, redrive_head}',
+      'Its lane keeps a strict order, and an earlier task is a dead letter whose deadline has passed.',
+      'Skip that task, or redrive it by its id: a redrive of the lane leaves it out.'),
     ('dead_head', 'cancelled', '{skip_head, redrive_head}',
       'Its lane keeps a strict order, and an earlier task is a dead letter, because it was cancelled.',
       'Skip that task, or redrive it by its id: a redrive of the lane leaves it out.'),

@@ -412,10 +412,10 @@ def test_every_warning_of_a_dry_run_gives_its_reason(db: Connection) -> None:
     )
     db.execute("select rdq.skip(%s)", [skipped])
     db.execute("select rdq.pause_queue('q')")
-    db.execute("""select rdq.start_run('redrive', '{"queue": "q"}')""")
+    db.execute("""select rdq.start_run('redrive', '{"queue": "q"}', '{"expired": true}')""")
     [(warnings,)] = db.execute(
         "select warnings from rdq.preview_run('redrive', %s, %s)",
-        ['{"since": "-infinity"}', '{"out_of_order": true, "slow_start": false}'],
+        ['{"since": "-infinity"}', '{"out_of_order": true, "slow_start": false, "expired": true}'],
     )
     explained = [
         "also belong to .*, which has not finished",

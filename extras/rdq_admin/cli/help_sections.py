@@ -16,7 +16,7 @@ COMMON: Final = (
 )
 
 OF_RUNS: Final[Sections] = {
-    "Which tasks": (*(each.name for each in FILTERS), "status", "listed", "everything"),
+    "Which tasks": (*(each.name for each in FILTERS), "status", "expired", "listed", "everything"),
     "How fast": ("slow_start", "per_second", "spread", "batch"),
     "Confirm and follow": (
         *("dry_run", "yes", "expected", "reason"),
@@ -24,7 +24,7 @@ OF_RUNS: Final[Sections] = {
     ),
     "Change or move the tasks": (
         *("patch", "to_queue", "to_handler", "to_handler_version", "out_of_order"),
-        "clear_checkpoint",
+        *("keep_checkpoint", "clear_checkpoint"),
     ),
     "Only with a TASK_ID": (
         *("payload", "payload_file", "content_type", "headers"),

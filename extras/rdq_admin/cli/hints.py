@@ -8,7 +8,9 @@ _NAME: Final = "([a-z0-9][a-z0-9._-]*)"
 # Patterns and their replacements. Rights and endpoints have no commands, so their hints stay SQL.
 _REWRITES: Final = {
     r"out_of_order => true": "--out-of-order",
-    r"the option clear_checkpoint": "--clear-checkpoint",
+    r"\b(keep|clear)_checkpoint\b": r"--\1-checkpoint",
+    r"the option expired": "--expired",
+    r"alone with a run_at": "by its id with --run-at now",
     r"allow_pending => true": "--allow-pending",
     r"since => '-infinity'": "--since 1970-01-01",
     r" To list the queues: select queue from rdq\.queues;": "\nTo list them: rdq-runner queue list",

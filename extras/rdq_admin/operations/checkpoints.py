@@ -19,10 +19,6 @@ NONE: Final[dict[str, Any]] = {
     "redacted": False,
 }
 """Stands for the row of `read` if a task has no checkpoint."""
-KEPT_AFTER_EDIT: Final = (
-    "the task has a checkpoint, which is kept: it goes on from there, and may skip work that this"
-    " edit adds or changes"
-)
 
 
 class TooLargeError(ValueError):

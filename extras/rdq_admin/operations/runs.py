@@ -48,9 +48,11 @@ OPTIONS: Final = (
             "boolean",
             "Redrive even if later tasks of a strict lane may have run already.",
         ),
+        Parameter("keep_checkpoint", "boolean", "Go on from the checkpoint, even after an edit."),
         Parameter(
             "clear_checkpoint", "boolean", "Clear the checkpoint, so that a task starts over."
         ),
+        Parameter("expired", "boolean", "Also send the letters whose deadline has passed."),
     ),
 )
 

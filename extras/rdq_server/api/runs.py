@@ -34,7 +34,8 @@ async def start_run(call: Call, body: NewRun, headers: RequestKey) -> Response:
     100,000 ids. To do only what your preview showed, give its `seen_at`, and its `matched` as
     `seen_count`: if more match now, or another run has begun with the same tasks, you get a 409.
 
-    A redrive starts slowly unless `slow_start` is false. A purge or an archive by filter leaves out
+    A redrive starts slowly unless `slow_start` is false. By filter, it leaves out the letters whose
+    deadline has passed, unless `expired` is true. A purge or an archive by filter leaves out
     the letters that an unfinished redrive has yet to send, and counts them as `redriving`.
 
     If you repeat a request with its `Idempotency-Key` or `request_id`, you get the same run. Using

@@ -20,7 +20,7 @@ def selection(page: Page) -> Row:
     # As in a link from a template whose variable was not set. A form sends its empty fields too.
     if not (all(page.query.values()) or page.get("typed_filter")):
         raise Problem(400, "a filter in the address is empty", "Give it a value, or remove it.")
-    others = (*LISTS, "ticked", "typed_filter", "out_of_order", "seen_count", "preview")
+    others = (*LISTS, "ticked", "typed_filter", "out_of_order", "expired", "seen_count", "preview")
     lists = {name: values for name in LISTS if (values := _listed(page, name))}
     return page.seen(others=others) | lists | ticked(page)
 
@@ -49,7 +49,14 @@ def options(page: Page) -> Row:
     }
     given = {each.name: page.parse(each.name, readers[each.kind]) for each in runs.OPTIONS}
     unticked = {name: False for name in page.form.get("boxes", "").split() if name in given}
+    given |= checkpoint_answer(page)
     return unticked | {name: value for name, value in given.items() if value not in (None, "")}
+
+
+def checkpoint_answer(page: Page) -> Row:
+    """Return what a form says to do with checkpoints, as the arguments of a redrive."""
+    answer = page.get("checkpoint")
+    return {f"{answer}_checkpoint": True} if answer in ("keep", "clear") else {}
 
 
 def seen_at(page: Page) -> datetime:

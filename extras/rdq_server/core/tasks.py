@@ -74,6 +74,8 @@ class Edit(Reason):
 
     What you leave out stays the same, also the content type. `patch` is a JSON merge patch (RFC
     7396). `if_life` is the `redrive_count` that you have seen: if it has changed, you get a 409.
+    So does a new payload, handler or version for a task with a checkpoint, unless you give
+    `keep_checkpoint` or `clear_checkpoint`.
     """
 
     payload: Raw = field(default_factory=Raw)
@@ -88,6 +90,8 @@ class Edit(Reason):
     to_handler: Name | None = None
     to_handler_version: ShortText | None = None
     out_of_order: bool = False
+    keep_checkpoint: bool = False
+    clear_checkpoint: bool = False
 
 
 async def details(client: Client, task_id: UUID) -> TaskDetails:

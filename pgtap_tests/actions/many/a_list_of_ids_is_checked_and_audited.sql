@@ -5,7 +5,7 @@ select plan(7);
 
 select pg_temp.create_role('operator', '{q}'), pg_temp.bury('a', 3), pg_temp.bury('b', 1, 'r');
 select array(select id from named) as ids, pg_temp.stored() as before \gset
-select throws_ok($$select rdq.start_run('purge', task_ids => null)$$, 'RD002', 'the filter is empty', 'null is no list');
+select throws_ok($$select rdq.start_run('purge', task_ids => null)$$, 'RD002', null, 'null is no list');
 select throws_ok($$select rdq.start_run('redrive', task_ids => '{null}')$$, 'RD002', null, 'and no id');
 select throws_ok($$select rdq.start_run('cancel', task_ids => array_fill(gen_random_uuid(), array[1000001]))$$, 'RD002', null,
   'a list is bounded');

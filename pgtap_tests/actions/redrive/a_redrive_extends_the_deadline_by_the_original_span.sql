@@ -32,6 +32,7 @@ select rdq.redrive(:'id', run_at => clock_timestamp() + interval '1 hour');
 select is(pg_temp.minutes_left(:'id'), 90, 'from the first start on, where there is one');
 select rdq.cancel(:'id');
 
+select pg_temp.pass('10 days');
 select rdq.redrive(:'id', give_up_at => clock_timestamp() + interval '7 minutes');
 select is(pg_temp.minutes_left(:'id'), 7, 'an explicit deadline');
 select rdq.cancel(:'id');

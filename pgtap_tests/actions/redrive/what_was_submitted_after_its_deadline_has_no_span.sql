@@ -39,7 +39,7 @@ select is(round(extract(epoch from t.give_up_at - clock_timestamp()) / 60)::inte
 from rdq.tasks t
 where t.task_id = :'planned';
 select rdq.cancel(:'planned');
-select rdq.start_run('redrive', '{"queue": "q", "dead_reason": "CANCELLED"}', '{"slow_start": false}');
+select rdq.start_run('redrive', '{"queue": "q", "dead_reason": "CANCELLED"}', '{"slow_start": false, "expired": true}');
 select is(round(extract(epoch from t.give_up_at - clock_timestamp()) / 60)::integer, 60, 'in bulk too')
 from rdq.tasks t
 where t.task_id = :'planned';

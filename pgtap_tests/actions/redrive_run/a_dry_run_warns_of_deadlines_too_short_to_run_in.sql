@@ -8,7 +8,10 @@ language plpgsql
 as $$
 begin
   perform rdq.cancel(rdq.submit('q', 'h', 'x', run_at => now() + interval '1 hour', give_up_at => now() + interval '1 hour' + span));
-  return (select r.warnings from rdq.preview_run('redrive', '{"queue": "q", "dead_reason": "CANCELLED"}') r);
+  return array(
+    select w from rdq.preview_run('redrive', '{"queue": "q", "dead_reason": "CANCELLED"}') r, unnest(r.warnings) w
+    where w !~ 'scheduled for later'
+  );
 end
 $$;
 

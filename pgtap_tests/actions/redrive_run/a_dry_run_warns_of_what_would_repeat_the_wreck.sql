@@ -37,7 +37,7 @@ select is(cardinality(w), 1, 'under a newer version that is not said') from pg_t
 select pg_temp.die('late', 'TRANSIENT', 'v3', give_up_at => clock_timestamp() + interval '2 minutes');
 select is(pg_temp.warnings('late'), '{}', 'a deadline to come needs no warning');
 select pg_temp.pass('3 minutes');
-select ok(w[1] like '1 had a deadline that has passed%', w[1]) from pg_temp.warnings('late') w;
+select ok(w[1] like '1 is left out, because its deadline has passed%', w[1]) from pg_temp.warnings('late') w;
 select pg_temp.die('keyed', 'TRANSIENT', 'v3', key => 'k');
 select is(pg_temp.warnings('keyed'), '{}', 'a key that is free needs no warning');
 select rdq.submit('q', 'keyed', 'x', dedupe_key => 'k');

@@ -4,7 +4,14 @@ select plan(7);
 
 create function pg_temp.late(filter jsonb, ids uuid[] default null, verb text default 'redrive') returns text
 language sql
-return (select w from rdq.preview_run(verb, filter, task_ids => ids) p, unnest(p.warnings) w where w ~ 'succeeded late');
+return (
+  select w
+  from unnest(case
+    when ids is null then (select p.warnings from rdq.preview_run(verb, filter) p)
+    else (select p.warnings from rdq.preview_run(verb, filter, task_ids => ids) p)
+  end) w
+  where w ~ 'succeeded late'
+);
 
 select rdq.alter_queue('q', '{"backoff_base": "1 minute", "jitter": 0}');
 select rdq.submit('q', h, 'x', max_attempts => case h when 'retrying' then 5 else 1 end)

@@ -7,7 +7,10 @@ select pg_temp.put('w'), pg_temp.bury('d a', 1), rdq.archive(pg_temp.id('a1'));
 select array_agg(n.id) || rdq.uuid_v7() as ids from named n \gset
 create function pg_temp.takes(verb text, filter jsonb, ids uuid[] default null) returns jsonb
 language sql
-return (select p.states from rdq.preview_run(verb, filter, task_ids => ids) p);
+return case
+  when ids is null then (select p.states from rdq.preview_run(verb, filter) p)
+  else (select p.states from rdq.preview_run(verb, filter, task_ids => ids) p)
+end;
 
 select is(pg_temp.takes('redrive', '{"queue": "q"}'), '{"dead": 1, "retrying": 1}', 'a redrive');
 select is(pg_temp.takes('redrive', '{}', :'ids'), '{"dead": 1, "retrying": 1, "archived": 1}', 'an id names an archived letter too');

@@ -16,7 +16,7 @@ from (
       _end_keys _forget_slots _forgiven _frames_by_key _free_keys _give_keys _handler_policy _has_checkpoint
       _has_doubted_checkpoint _has_pending _has_policies _insert_new _is_out_of_order _join_or_take
       _move_to_front _progress_mark _replace_cancelled_calls _retry_fingerprint _schedule _spared_redrives _stack
-      _stand_in_for _status_for_worker _store_stack _task_policy _withdrawn_at _written_in_future
+      _stand_in_for _status_for_worker _store_stack _task_policy _withdrawn_at _written_in_future _scheduled_by
     '),
     ('probe', '
       cause_advice cause_notes cause_standing code_versions correct_times envelope group_warnings
@@ -30,6 +30,7 @@ from (
       _receive _record_successes _recover_until _redriven_since _regroup_page _remove_tasks _retrying
       _return_to_places _send_again _send_outbox _sent_before _sort_out _spare _suspicions _take_out _take_sent _tell_halt
       _type_uses _warn_of_missing_lanes _warn_of_unknown_handlers _with_parked _within_bytes _workers_of _yet_to_send
+      _expired_among _send_held_events
     '),
     ('seek', '
       letters_to_review _blames_credentials _doctor_recoveries _evidence_by_lane _is_probably_over _judge_doubtful
@@ -53,7 +54,7 @@ from (
       _reclaim _redrive_letters _renew_upkeep_marks _restore _retrying_incidents _review_breakers _room_in_lane
       _scan_tasks _send_outboxes _send_probes _sent_excerpts _settle _snooze_mark _spilled_tat _states_of
       _succeeded_per_minute _successes_around _take_batches _take_leases _take_rounds _task_keys _tick_subjects
-      _versions_of_cause _waiting_causes _without_idle_bounds
+      _versions_of_cause _waiting_causes _without_idle_bounds _send_due_events
     '),
     ('search', '
       dlq_timeline _causes_counted _death_counts _doctor_finished _doctor_submits _examples _full_fingerprint _look_up
@@ -64,7 +65,7 @@ from (
       _broker_warnings _cause_members _cause_names _causes _check_editable _check_fit _check_in_order _choose
       _count_groups _dead_letter_groups _doctor_attempts _doctor_tickets _edit_warnings _erase _letters_to_cancel
       _live _newest_dead _preview _preview_run _rivals _rows_written _sampled_groups _setting_names _task_warnings
-      _warn_of_checkpoints
+      _check_checkpoints _expired_letters
     '),
     ('join', '
       hand_back snooze_many _admit _apply_reports _fail_trips _standing_out _store_letters

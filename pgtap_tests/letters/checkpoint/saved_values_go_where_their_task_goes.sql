@@ -35,12 +35,14 @@ select is(
   e.kept, jsonb_build_array(jsonb_build_object('kind', 'task', 'id', :'id', 'queue', 'q', 'found_in', 'checkpoint')),
   'and an erasure lists it as left'
 ) from rdq.erase_many('{}', '{kim@shop.example}') e;
-select is(p.warnings::text ~ '1 has a checkpoint', c.warns, concat('the preview of ', c.options, c.payloads))
+select is(e.code is not distinct from 'RD004', c.asks, concat('the preview of ', c.options, c.payloads))
 from (
   values ('{}'::jsonb, null::jsonb[], false), ('{"patch": {"a": 1}}', null, true), ('{"to_handler": "g"}', null, true),
     ('{}', '{1}', true)
-) c (options, payloads, warns)
-cross join rdq.preview_run('redrive', '{}', c.options, array[:'id'::uuid], payloads => c.payloads) p;
+) c (options, payloads, asks)
+cross join pg_temp.error_of(format(
+  $$select rdq.preview_run('redrive', '{}', %L, '{%s}', payloads => %L)$$, c.options, :'id', c.payloads
+)) e;
 
 select $$select s.hits #>> '{0,found_in}' from rdq.search('kim@shop') s$$ as search,
   format('select rdq.envelope(%L)::text', :'id') as export \gset

@@ -12,6 +12,7 @@ SEEN = {"seen_at", "seen_count"}
 # Only a dead letter has these, and retry-now takes none.
 OF_DEAD_LETTERS = {"states", "dead_reason", "redrive_id", "patch", "out_of_order"}
 OF_DEAD_LETTERS |= {"to_queue", "to_handler", "to_handler_version", "clear_checkpoint"}
+OF_DEAD_LETTERS |= {"keep_checkpoint", "expired"}
 
 
 def test_python_lists_the_filters_and_options_of_sql(db: Connection) -> None:

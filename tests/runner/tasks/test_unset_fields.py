@@ -177,6 +177,20 @@ def test_a_typed_handler_gets_them_from_its_submit_and_from_a_guard(rdq):
     assert "rdq-unset is damaged" in rdq.run_one(handlers).message
 
 
+def test_a_redrive_with_new_headers_leaves_them_unset(rdq):
+    handlers, got = Handlers(), []
+
+    @handlers.handler("h", queue="q", payload=Contact)
+    def update(task, contact):
+        got.append(contact.model_dump(exclude_unset=True))
+
+    task_id = update.submit(rdq.connection, Contact(name="Kim"))
+    rdq.connection.execute("select rdq.cancel(%s)", [task_id])
+    rdq.connection.execute("""select rdq.redrive(%s, headers => '{"a": "b"}')""", [task_id])
+    rdq.drain(handlers)
+    assert got == [{"name": "Kim"}]
+
+
 def test_they_are_found_whatever_classes_the_producer_and_the_reader_have(rdq):
     class Older(BaseModel, extra="allow", str_to_upper=True):
         name: str | None = None

@@ -23,6 +23,7 @@ from rdq_server.grpc.messages import SERVICE
 from tests.sdks.support import run
 from tests.support.commands import ROOT
 from tests.support.documents import blocks
+from tests.support.resuming import stuck
 from tests.support.scenes import Scene
 from tests.support.stubs import LISTEN, PATH, Stub, connect
 from tests.support.waiting import LONGEST_SECONDS, wait_until
@@ -283,6 +284,20 @@ def test_dead_letters_are_listed_in_pages_and_redriven(stub, site):
     started, again = (call("StartRun", verb="redrive", filter=where, options=how) for _ in range(2))
     assert (started.matched, started.run_id) == (3, again.run_id)
     assert started.options["per_second"] == 3
+
+
+def test_an_edit_says_what_becomes_of_a_checkpoint_and_no_ids_select_nothing(stub, site):
+    call, queue = stub("producer", "operator"), site.queue()
+    one, other = (stuck(site.db, queue) for _ in range(2))
+    edit = {"task_id": str(one), "patch": '{"n": 1}'}
+    assert call.refusal("Redrive", **edit).startswith("FAILED_PRECONDITION")
+    call("Redrive", **edit, clear_checkpoint=True)
+    no_ids = {"queue": queue, "task_ids": {}}
+    assert call.refusal("StartRun", verb="purge", filter=no_ids).startswith("INVALID_ARGUMENT")
+    how = {"patch": '{"n": 1}', "keep_checkpoint": True, "expired": True}
+    assert call("StartRun", verb="redrive", filter={"queue": queue}, options=how).done == 1
+    kept = [site.value("select count(*) from rdq.checkpoint(%s)", task) for task in (one, other)]
+    assert kept == [0, 1]
 
 
 def test_a_request_must_arrive_in_time_and_health_follows_the_database(site):

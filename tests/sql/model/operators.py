@@ -123,7 +123,8 @@ class Operators(World):
             refusal = self.database.refusal(REDRIVE, *parameters)
             assert refusal == ("RD004" if task else "RD003")
             return
-        if task.without_span and not give_up:
+        is_too_early = give_up and task.first_start and give_up.low < task.first_start.low
+        if is_too_early or (task.without_span and not give_up):
             assert self.database.refusal(REDRIVE, *parameters) == "RD002"
             return
         target = to_queue or task.queue
@@ -137,7 +138,7 @@ class Operators(World):
             self.live_again(task, now, give_up, to_queue)
             task.handler = to_handler or task.handler
             assert (status, life) == ("PENDING", task.life)
-            assert now.low <= due_at <= now.high
+            now.or_later(task.first_start).found(due_at)
             self.take_along([task])
 
     def take_along(self, sent: list[Task]) -> int:
@@ -195,6 +196,9 @@ class Operators(World):
         dry_run: bool,
         to_queue: str | None,
     ) -> None:
+        start = Window(*[self.database.now()] * 2)
+        expired = sum(task.has_expired(start) for task in matching)
+        matching = [task for task in matching if not task.has_expired(start)]
         # Ticks send what the first step leaves, and the model expects it where it came from.
         paused = self.model.queues[queue].paused
         later = slow_start or limit < ALL or paused
@@ -208,7 +212,7 @@ class Operators(World):
             options["out_of_order"] = True
         [row], now = self.database.timed(call, *request, Jsonb(options), *rest)
         if dry_run:
-            assert row == (len(matching), {})
+            assert row == (len(matching), {"expired": expired} if expired else {})
         else:
             most = (SLOW_START if slow_start else limit) if later else None
             self.check_redrive(row, matching, target, now, 0 if paused else most)
@@ -226,7 +230,7 @@ class Operators(World):
             sent = self.send_back(self.pending(letters), target, now)
             rest = [task for task in letters if task not in sent]
             self.model.redrives.append({task.id: task.life for task in rest})
-            assert len(sent) <= most
+            assert sum(bool(task.due and task.due.low <= now.high) for task in sent) <= most
             assert skipped <= sum(self.is_refused(task, now) for task in rest)
         assert done == len(sent)
         assert 0 <= matched - len(letters) <= self.take_along(sent)

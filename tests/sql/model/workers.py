@@ -298,6 +298,7 @@ class Workers(World):
         ]
         for task in redriven:
             assert self.model.may_be_sent(task)
+            assert not task.has_expired(now)
             assert not self.model.is_duplicate(task, task.queue, now)
         for task in redriven:
             self.live_again(task, now)
@@ -321,7 +322,8 @@ class Workers(World):
         over: list[Task] = []
         for task in self.model.tasks.values():
             keep = getattr(self.model.settings(task), retained.get(task.status, ""), None)
-            if keep is not None and past(task.ended and task.ended + keep, now):
+            is_spared = task.status == "DEAD" and self.model.blocks(task)
+            if keep is not None and past(task.ended and task.ended + keep, now) and not is_spared:
                 over.append(task)
         gathered = {
             task.queue

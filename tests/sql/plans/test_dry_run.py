@@ -1,7 +1,5 @@
 """A dry run reads the dead letters a few times, and looks up the tasks of only a sample."""
 
-import re
-
 import pytest
 
 from tests.conftest import Connection
@@ -29,6 +27,7 @@ select
   'cafecafecafecafe', (select rdq._lane_id('q', 'a')), seq, true
 from rdq.task;
 """
+PREVIEW = """select matched, left_out, warnings from rdq.preview_run('redrive', '{"queue": "q"}')"""
 
 
 @pytest.mark.slow
@@ -39,14 +38,10 @@ def test_a_dry_run_does_not_look_up_the_task_of_each_dead_letter(db: Connection)
     for order in ("free", "strict"):
         db.execute("update rdq.queue set lane_order = %s", [order])
         with pages.counted(db) as count:
-            [(matched, warnings)] = db.execute(
-                """select matched, warnings from rdq.preview_run('redrive', '{"queue": "q"}')"""
-            )
+            [(matched, left_out, warnings)] = db.execute(PREVIEW)
         touched = count.pages
         print(f"lane_order {order}: {touched} pages")
         assert touched <= MOST_PAGES
-        assert matched == LETTERS
-        assert warnings[0].startswith(f"{LETTERS} failed as PERMANENT")
-        estimate = re.match(r"about (\d+) had a deadline that has passed", warnings[1])
-        assert int(estimate[1]) == pytest.approx(LETTERS / 4, rel=0.1)
+        assert (matched, left_out) == (LETTERS - LETTERS // 4, {"expired": LETTERS // 4})
+        assert warnings[-1].startswith(f"{matched} failed as PERMANENT")
         db.execute("analyze rdq.task, rdq.dead")

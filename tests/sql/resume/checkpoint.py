@@ -179,23 +179,13 @@ def a_save_lets_no_task_out_and_a_letter_in_line_can_be_moved(q: SimulatedQueue)
 
 
 @row.meets(Feature.EDITS)
-def an_edit_and_its_revert_keep_it_and_the_preview_warns(q: SimulatedQueue) -> None:
+def an_edit_and_its_revert_keep_it_if_the_caller_says_so(q: SimulatedQueue) -> None:
     patch = {"list": "b"}
-
-    def warnings(**arguments: object) -> int:
-        preview = q.one("preview_run", "redrive", {"queue": "q"}, **arguments)
-        return sum("checkpoint" in warning for warning in preview.warnings)
-
     [name] = q.lose(1, "PERMANENT")
-    assert warnings(options={"patch": patch}) == 0
     q.on(name, "set_checkpoint", Jsonb(60))
-    assert warnings() == 0
-    assert warnings(options={"patch": patch}) == 1
-    assert warnings(task_ids=[q.ids[name]], patches=[Jsonb(patch)]) == 1
-    assert warnings(task_ids=[q.ids[name]], payloads=[Jsonb(patch)]) == 1
-    assert q.one("revert_run", q.redrive_all(patch=patch)).reverted == 1
+    assert q.one("revert_run", q.redrive_all(patch=patch, keep_checkpoint=True)).reverted == 1
     assert q.checkpoint(name) == 60
-    q.on(name, "redrive", patch=patch)
+    q.on(name, "redrive", patch=patch, keep_checkpoint=True)
     assert (q.claim(), q.load(name)) == ([name], 60)
 
 

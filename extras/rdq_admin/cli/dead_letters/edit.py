@@ -23,7 +23,6 @@ from rdq_admin.cli.dead_letters.redrive_options import (
     target_options,
 )
 from rdq_admin.cli.exits import CommandError, Exit
-from rdq_admin.cli.operate.checkpoints import redrive_one, warn_of_edit
 from rdq_admin.cli.options import Confirmation, confirmation_options, task_id_argument
 from rdq_admin.cli.output.results import Output
 from rdq_admin.cli.output.tables import console
@@ -34,12 +33,14 @@ from rdq_admin.cli.sources import mention_way_back
 from rdq_admin.cli.typed import audit_id
 from rdq_admin.operations import queries
 from rdq_admin.operations.parsing.payloads import is_json, text_or_bytes, unframed
+from rdq_admin.operations.statements import query
 from rdq_runner.text.terminal import visible
 
 if TYPE_CHECKING:
     from rich.text import Text
 
 _DIFF_STYLES: Final = {"+": "green", "-": "red", "@": "cyan"}
+_OWN_HEADERS: Final = ("rdq-", "rdq_")
 
 
 _confirmation_options = confirmation_options("Show the changes, and change nothing.")
@@ -157,8 +158,16 @@ class _Content:
         return _Content(
             payload=self.payload if new is None else new,
             content_type=self.content_type if edit.content_type is None else edit.content_type,
-            headers=self.headers if edit.headers is None else edit.headers,
+            headers=self.headers if edit.headers is None else self._with_own(edit.headers),
         )
+
+    def _with_own(self, given: Mapping[str, str]) -> dict[str, str]:
+        """Return the headers that ``rdq.redrive`` will store, for the difference to show."""
+        return {
+            name: value
+            for name, value in {**self.headers, **given}.items()
+            if (value if name.startswith(_OWN_HEADERS) else name in given)
+        }
 
     def different_from(self, other: "_Content") -> dict[str, object]:
         """Return the fields whose values differ from those of another content."""
@@ -222,7 +231,6 @@ class _DeadLetter:
         else:
             self.content.print_diff(new, err=not confirmation.dry_run)
             mention_way_back(session, self.task_id)
-        warn_of_edit(session, self.task_id, changed | target)
         if confirmation.dry_run:
             return Exit.WOULD_CHANGE
         if not confirmation.ask(
@@ -239,7 +247,7 @@ class _DeadLetter:
             "reason": confirmation.reason,
             "if_life": self.redrive_count,
         }
-        row = redrive_one(session, self.task_id, arguments)
+        row = session.row(query("redrive", task_id=self.task_id, **arguments))
         output.record({"task_id": self.task_id, **row}, session.now)
         return Exit.DONE
 

@@ -16,7 +16,10 @@ from rdq_admin.cli.session import CommandSession
 from rdq_admin.cli.typed import future, header
 from rdq_admin.operations.parsing.times import Moment
 
-TARGET: Final = ("to_queue", "to_handler", "to_handler_version", "out_of_order", "clear_checkpoint")
+TARGET: Final = (
+    *("to_queue", "to_handler", "to_handler_version", "out_of_order"),
+    *("keep_checkpoint", "clear_checkpoint"),
+)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -88,11 +91,16 @@ _type_options: Final = (
         type=header,
         multiple=True,
         metavar="NAME=VALUE",
-        help="New header; repeatable. The new headers replace all old ones.",
+        help="New header; repeatable. They replace the old ones, except rdq's own.",
     ),
 )
 _time_options: Final = (
-    click.option("--run-at", type=future, metavar="TIME", help="Earliest start: 'in 2h'."),
+    click.option(
+        "--run-at",
+        type=future,
+        metavar="TIME",
+        help="Earliest start: 'in 2h', or now.  [default: the task's own]",
+    ),
     click.option(
         "--give-up-at",
         type=future,

@@ -8,15 +8,12 @@ import click
 from rdq_admin.cli.command import command, shortened_id
 from rdq_admin.cli.options import reason_option
 from rdq_admin.cli.output.json_text import Verbatim
-from rdq_admin.cli.output.results import Output, warn
+from rdq_admin.cli.output.results import Output
 from rdq_admin.cli.output.tables import cell_text
 from rdq_admin.cli.session import CommandSession, Row
 from rdq_admin.cli.typed import whole_id
 from rdq_admin.operations import checkpoints
-from rdq_admin.operations.statements import query
 
-# A checkpoint was saved for one payload, and by one version of one handler.
-_OUTDATING: Final = ("payload", "patch", "to_handler", "to_handler_version")
 # A longer checkpoint is cut when it is shown with its task.
 _SHOWN_CHARACTERS: Final = 1000
 _HIDDEN: Final = "(hidden: the queue redacts its payloads)"
@@ -89,27 +86,6 @@ def described(session: CommandSession, output: Output, task_id: UUID) -> Row:
     if len(text) > _SHOWN_CHARACTERS and not output.wide:
         text = f"{text[:_SHOWN_CHARACTERS]}… (--wide shows all)"
     return {"checkpoint": text, "checkpoint_saved": _origin(session, saved)}
-
-
-def warn_of_edit(session: CommandSession, task_id: UUID, arguments: Row) -> bool:
-    """Warn if a redrive with these arguments keeps a checkpoint that may not fit; tell if so."""
-    is_edit = any(arguments.get(name) is not None for name in _OUTDATING)
-    if not is_edit or arguments.get("clear_checkpoint") or not _if_readable(session, task_id):
-        return False
-    warn(checkpoints.KEPT_AFTER_EDIT)
-    session.silence(checkpoints.KEPT_AFTER_EDIT)
-    click.echo("to start over instead, add --clear-checkpoint", err=True)
-    return True
-
-
-def redrive_one(session: CommandSession, task_id: UUID, arguments: Row) -> Row:
-    """Call ``rdq.redrive``. With ``clear_checkpoint``, the task loses that if the call succeeds."""
-    arguments = dict(arguments)
-    with session.transaction():
-        if arguments.pop("clear_checkpoint", False):
-            same = {name: arguments.get(name) for name in ("reason", "if_life")}
-            session.call("set_checkpoint", task_id=task_id, checkpoint="null", **same)
-        return session.row(query("redrive", task_id=task_id, **arguments))
 
 
 def _show(session: CommandSession, output: Output, task_id: UUID) -> None:

@@ -9,7 +9,7 @@ from typing import Any, Final, Self, get_args
 
 from starlette.responses import Response
 
-from rdq_admin.operations import checkpoints, queries
+from rdq_admin.operations import queries
 from rdq_admin.operations.parsing.payloads import is_json, text_or_bytes, unframed
 from rdq_admin.operations.statements import call, query
 from rdq_server.console import payloads, rendering
@@ -17,6 +17,7 @@ from rdq_server.console.differences import side_by_side
 from rdq_server.console.page import Page, Routes, View
 from rdq_server.console.pages import tasks
 from rdq_server.console.payloads import Notation
+from rdq_server.console.selections import checkpoint_answer
 from rdq_server.console.text import decoded
 from rdq_server.core.database import Row
 from rdq_server.core.errors import Error
@@ -31,7 +32,7 @@ class Letter:
     queue: Row
     payload: Row
     dead: Row | None
-    warning: str | None
+    has_checkpoint: bool
 
     @classmethod
     async def read(cls, page: Page) -> Self:
@@ -48,8 +49,7 @@ class Letter:
         if is_raw and not payload["truncated"] and "schema_id" in envelope.get("headers", {}):
             hint = "Typing in it would break its lengths. Give encoded bytes to 'dlq redrive'."
             raise Problem(409, "this record of a schema registry is not decoded", hint)
-        warning = checkpoints.KEPT_AFTER_EDIT if await tasks.checkpoint(page, task) else None
-        return cls(task, queue, payload, envelope["dead"], warning)
+        return cls(task, queue, payload, envelope["dead"], bool(await tasks.checkpoint(page, task)))
 
     @property
     def content(self) -> bytes:
@@ -106,7 +106,8 @@ async def submit(page: Page) -> View | Response:
         )
         statement = tasks.redrive_statement(page, letter.task, **change.arguments)
         review = sha256(repr(change).encode()).hexdigest()
-        if page.get("reviewed") != review and "preview" not in page.query:
+        must_ask = letter.has_checkpoint and not checkpoint_answer(page)
+        if (must_ask or page.get("reviewed") != review) and "preview" not in page.query:
             pairs = side_by_side(change.old, change.new, context=3)
             return letter.form(
                 typed, notation, review=review, change=change, pairs=pairs, statement=statement

@@ -22,11 +22,13 @@ from rdq_server.core.database import Row
 from rdq_server.core.errors import Error
 from rdq_server.http.problems import Problem, explained
 
-# These options change the tasks themselves, so a run starts with them only after its preview has.
+# These options change the tasks or add some, so a run starts with them only after its preview has.
 _REVIEWED: Final = (
     *("patch", "to_queue", "to_handler", "to_handler_version"),
-    *("out_of_order", "clear_checkpoint"),
+    *("out_of_order", "expired", "keep_checkpoint", "clear_checkpoint"),
 )
+# These only let a redrive take more letters, so a preview has them even if its edit is refused.
+_ALLOWING: Final = ("out_of_order", "expired")
 _LISTS: Final = {"dead": "dlq_list", "retrying": "retry_list", "archived": "archived_letters"}
 
 
@@ -39,11 +41,13 @@ async def preview(page: Page) -> View:
         try:
             return await _plan(page, verb, chosen, changes)
         except Error as error:
-            if error.code == "57014" or not changes.keys() - {"out_of_order"}:
+            if error.code == "57014" or not changes.keys() - {*_ALLOWING}:
                 raise
             # The form stays, with what was typed into it.
-            order = {"out_of_order": changes.get("out_of_order")}
-            return await _plan(page, verb, chosen, order) | {"problem": explained(error)}
+            allowed = {name: changes.get(name) for name in _ALLOWING}
+            plan = await _plan(page, verb, chosen, allowed)
+            must_ask = error.code == "RD004" and "keep_checkpoint" in (error.hint or "")
+            return plan | {"question" if must_ask else "problem": explained(error)}
 
     return View(
         "preview.html",
@@ -55,6 +59,7 @@ async def preview(page: Page) -> View:
         offered=[each for each in runs.OPTIONS if verb in each.verbs],
         request_id=str(uuid4()),
         problem=None,
+        question=None,
     )
 
 
@@ -107,7 +112,7 @@ async def _plan(page: Page, verb: Verb, chosen: Row, changes: Row) -> Row:
             runs.preview(verb, chosen | changes), UNFINISHED, queries.PAUSED_QUEUES
         )
     except Error as error:
-        if error.code != "RD004" or changes:
+        if error.code != "RD004" or changes.keys() - {"expired"}:
             raise
         return {"refusal": error}
     groups, states = decoded(plan["groups"]), decoded(plan["states"])

@@ -1,5 +1,6 @@
 """One task: its attempts, its payload and its audit, and what an operator can do with it."""
 
+from datetime import datetime
 from functools import partial
 from typing import Final
 from uuid import UUID
@@ -16,6 +17,7 @@ from rdq_admin.operations.wording.waiting import advice
 from rdq_server.console import payloads
 from rdq_server.console.differences import side_by_side
 from rdq_server.console.page import Page, Routes, View
+from rdq_server.console.selections import checkpoint_answer
 from rdq_server.console.text import clip, decoded, relative
 from rdq_server.core.database import Row
 from rdq_server.core.errors import Error
@@ -51,13 +53,16 @@ async def show(page: Page) -> View:
         call("origin_of", task_id=task_id),
     )
     why = [_for_template(reason) for reason in await page.rows(query("why", task_id=task_id))]
+    envelope = decoded(brief["envelope"])
+    run_at = datetime.fromisoformat(envelope["run_at"]) if envelope.get("run_at") else page.now
     return View(
         "task.html",
         task["handler"],
         live=2 if task["status"] in ("PENDING", "IN_FLIGHT") else 10,
         place=None if task["status"] == "DEAD" else "/queues",
         task=task,
-        envelope=decoded(brief["envelope"]),
+        envelope=envelope,
+        starts_at=run_at if run_at > page.now else None,
         queue=queue,
         source=next(iter(sources), None),
         origin=origins.described(origin["origin_of"]),
@@ -102,7 +107,8 @@ async def download(page: Page) -> Response:
 async def redrive(page: Page) -> Response:
     """Redrive a dead letter as it is."""
     task = await _as_seen(page)
-    await change(page, task, redrive_statement(page, task))
+    run_at = page.now if page.parse("run_now", bool) else None
+    await change(page, task, redrive_statement(page, task, run_at=run_at))
     return page.done("The task was redriven.", page.url("/tasks", task["task_id"]))
 
 
@@ -164,6 +170,7 @@ async def change(page: Page, task: Row, statement: Statement) -> None:
 def redrive_statement(page: Page, task: Row, **edit: object) -> Statement:
     """Return the redrive that a form asks for."""
     how = {"reason": page.get("reason"), "out_of_order": page.parse("out_of_order", bool)}
+    how |= checkpoint_answer(page)
     return query("redrive", task_id=task["task_id"], **edit, **how, if_life=task["redrive_count"])
 
 

@@ -9,6 +9,7 @@ from uuid import uuid4
 
 import pytest
 
+from rdq_admin.cli.exits import Exit
 from tests.admin.cli.conftest import Rdq
 from tests.conftest import Connection
 from tests.support.crowds import submit_crowd
@@ -194,6 +195,22 @@ def test_a_payload_from_a_file_is_kept_byte_for_byte(
         "select reason, before ->> 'payload' from rdq.audit_log where task_id = %s", [one]
     )
     assert (reason, before) == ("mended", "eyJvcmRlciI6IDQyfQ==")
+
+
+def test_a_filter_sends_expired_letters_only_with_a_flag(
+    rdq: Rdq, dead: Dead, db: Connection
+) -> None:
+    dead.letters()
+    db.execute("update rdq.task set created_at = '2020-01-01', give_up_at = '2020-01-02'")
+    assert "--expired" in rdq("dlq", "redrive", "--all", "--yes", exits=Exit.NOTHING).stderr
+    rdq("dlq", "redrive", "--all", "--yes", "--expired")
+    assert db.execute("select status from rdq.tasks").fetchall() == [("PENDING",)]
+
+
+def test_an_empty_file_of_ids_purges_nothing(rdq: Rdq, dead: Dead, db: Connection) -> None:
+    dead.letters()
+    rdq("dlq", "purge", "--ids-from", "/dev/null", "--yes", exits=Exit.NOTHING)
+    assert db.execute("select status from rdq.tasks").fetchall() == [("DEAD",)]
 
 
 def test_a_redrive_changes_only_what_its_options_name(rdq: Rdq, dead: Dead, db: Connection) -> None:

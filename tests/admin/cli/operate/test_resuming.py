@@ -11,7 +11,6 @@ from tests.admin.cli.conftest import Rdq
 from tests.conftest import Connection
 from tests.sql.races.roles import Roles
 from tests.support.resuming import EXACT, snoozed, stuck
-from tests.support.terminal import Terminal
 
 SHOWING = [("task", "checkpoint"), ("task", "show"), ("dlq", "show")]
 
@@ -78,29 +77,25 @@ def test_a_letter_that_died_waiting_is_not_blamed_on_a_failure(rdq: Rdq, db: Con
     assert "snoozed: still waiting" in rdq("task", "list", "q", "DEAD").stdout
 
 
-def test_an_edit_warns_that_the_checkpoint_stays(rdq: Rdq, db: Connection, database: str) -> None:
-    task, warning = stuck(db, "q"), "has a checkpoint, which is kept"
-    edit = ("dlq", "redrive", task, "--patch", '{"a": 1}')
-    with Terminal(database, *edit) as terminal:
-        terminal.expect("Redrive the task from its checkpoint?")
-        terminal.type("n")
-        assert terminal.ended() == Exit.REFUSED
-    assert warning in rdq(*edit).stderr
+def test_to_undo_an_edit_needs_a_word_on_the_checkpoint(rdq: Rdq, db: Connection) -> None:
+    task = stuck(db, "q")
+    rdq("dlq", "redrive", task, "--patch", '{"a": 1}', "--keep-checkpoint")
     rdq("task", "cancel", task)
-    assert warning in rdq("dlq", "revert", task, "--dry-run", exits=3).stderr
-    assert warning not in rdq("dlq", "redrive", task).stderr
+    assert "--clear-checkpoint" in rdq("dlq", "revert", task, "--yes", exits=1).stderr
+    rdq("dlq", "revert", task, "--yes", "--clear-checkpoint")
+    assert db.execute("select from rdq.checkpoint(%s)", [task]).fetchall() == []
 
 
 @pytest.mark.parametrize("change", [("--patch", '{"a": 1}'), ("--to-version", "2")])
 @pytest.mark.parametrize("many", [False, True])
-def test_a_redrive_warns_once_of_a_checkpoint_or_clears_it(
+def test_an_edit_is_refused_until_a_flag_keeps_or_clears_the_checkpoint(
     rdq: Rdq, db: Connection, change: tuple[str, str], many: bool
 ) -> None:
-    for option, warnings, kept in (((), 1, True), (("--clear-checkpoint",), 0, False)):
+    for option, kept in (("--keep-checkpoint", True), ("--clear-checkpoint", False)):
         task = stuck(db, "q")
-        which = ("--task", task, "--yes") if many else (task,)
-        said = rdq("dlq", "redrive", *which, *change, *option).stderr
-        assert said.count("which is kept") == said.count("--clear-checkpoint") == warnings
+        edit = ("dlq", "redrive", *(("--task", task, "--yes") if many else (task,)), *change)
+        assert option in rdq(*edit, exits=1).stderr
+        rdq(*edit, option)
         assert bool(db.execute("select from rdq.checkpoint(%s)", [task]).fetchall()) is kept
         rdq("task", "cancel", task)
 
@@ -117,24 +112,6 @@ def test_a_checkpoint_outlasts_a_redrive_that_does_not_send_its_task(
         " left join rdq.checkpoint(task_id) on true group by 1 order by 1"
     ).fetchall() == [("DEAD", 2, 2), ("PENDING", 10, 0)]
     assert rdq("audit", "--action", "set_checkpoint", "--jsonl").stdout.count("\n") == 10
-
-
-@pytest.mark.parametrize(
-    ("statement", "warns"),
-    [
-        ("redrive(%s)", False),
-        ("redrive(%s, payload => '{}'::json)", False),
-        ("redrive(%s, payload => '[]'::json)", True),
-        ("redrive(%s, to_handler_version => '2')", True),
-        ("start_run('redrive', task_ids => array[%s])", False),
-        ("start_run('redrive', task_ids => array[%s], payloads => '{1}')", True),
-    ],
-)
-def test_sql_warns_of_a_checkpoint_too(db: Connection, statement: str, warns: bool) -> None:
-    notices: list[str] = []
-    db.add_notice_handler(lambda notice: notices.append(notice.message_primary or ""))
-    db.execute(f"select from rdq.{statement}".encode(), [stuck(db, "q")])
-    assert ["which is kept" in notice for notice in notices] == [True] * warns
 
 
 def test_a_task_is_shown_to_those_who_cannot_read_its_checkpoint(
