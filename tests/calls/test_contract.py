@@ -108,7 +108,6 @@ def a_call_that_timed_out_is_kept_and_not_repeated_unasked(way, partner, tasks):
 
 @row
 def a_call_that_never_arrived_is_repeated(way, partner, tasks):
-    tasks.set(ambiguous_attempts=1)
     tasks.fail(generated(1))
     partner.answer(200)
     assert tasks.finish() == ["SUCCEEDED"]
