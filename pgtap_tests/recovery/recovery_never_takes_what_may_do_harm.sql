@@ -54,7 +54,7 @@ rollback to down;
 select rdq.alter_queue('q', '{"ambiguous_attempts": 1}'), pg_temp.lose('a'), pg_temp.down(503), pg_temp.lose('b');
 select pg_temp.down(504), pg_temp.live('20 seconds'), pg_temp.pass('2 hours');
 select is(pg_temp.calls() || ' ' || pg_temp.dead(), '0 a1 AMBIGUOUS, b1 AMBIGUOUS', 'not a payment that may have happened, also as a probe');
-select is(pg_temp.told('dead'), 'dead http.502, dead http.503, dead http.504', 'that is a new death');
+select is(pg_temp.told('dead'), 'dead http.502, dead http.504', 'that is a new death, and sends the held event');
 rollback to down;
 
 select rdq.alter_queue('q', '{"lane_order": "strict"}'), pg_temp.lose('a'), rdq.skip(pg_temp.id('a1'));

@@ -1,4 +1,4 @@
-"""The five properties that specify recovery. on_call.py has three more, about what people hear.
+"""The five properties that specify recovery. on_call.py and final.py have four more.
 
 delivered  Every good task arrives, but for the three cases of `excuse`.
 soon       It arrives within `patience` of the service's return.
@@ -20,12 +20,15 @@ from typing import Final
 
 from bench.outage.ladders import SIDEKIQ
 from bench.outage.story import HOUR, MINUTE, duration
-from proof.outages import on_call
+from proof.outages import final, on_call
 from proof.outages.life import Life, Message
 from proof.outages.service import Call
 from proof.outages.world import HANDLER_FAULTS, REFUSALS, START, Job, World
 
-PROPERTIES: Final = ("delivered", "soon", "spared", "true", "cheap", "current", "told", "quiet")
+PROPERTIES: Final = (
+    *("delivered", "soon", "spared", "true", "cheap"),
+    *("current", "told", "quiet", "final"),
+)
 EVERY: Final = 5 * MINUTE
 """The default of the setting."""
 PATIENCE: Final = 90 * MINUTE
@@ -95,6 +98,7 @@ def judge(life: Life) -> Verdict:
         "current": list(on_call.outdated(life)),
         "told": list(dict.fromkeys(on_call.untold(life))),
         "quiet": list(on_call.noisy(life)),
+        "final": list(final.regrets(life)),
     }
     return Verdict(
         faults={name: _first_of(found) for name, found in complaints.items() if found},

@@ -22,6 +22,7 @@ from bench.contender import Connection
 from bench.outage.story import HOUR, MINUTE
 from proof.outages.clock import Clock
 from proof.outages.databases import Databases
+from proof.outages.meddling import Act
 from proof.outages.service import Call, Service
 from proof.outages.world import DAY, Job, Pause, World
 
@@ -51,6 +52,13 @@ _RECOVERIES: Final = """
     from rdq.recoveries() r
     join rdq.dead_letters d on d.fingerprint = r.fingerprint and d.lane is not distinct from r.lane
     group by r.fingerprint, r.handler, r.lane, r.summary"""
+_DEATHS: Final = """
+    select extract(epoch from (e ->> 'at')::timestamptz - statement_timestamp())::float8,
+      (e ->> 'task_id')::uuid, (e -> 'redrive_count')::integer
+    from rdq.task, cast(convert_from(payload, 'UTF8') as jsonb) e
+    where queue = 'refunds'"""
+_LETTERS: Final = """
+    select task_id, redrive_count from rdq.tasks where queue = 'q' and status = 'DEAD'"""
 _WAITING: Final = """
     select exists (select from rdq.recoveries() where tasks > 0)
       or exists (select from rdq.tasks where task_id = any (%s) and status = 'PENDING')
@@ -121,6 +129,15 @@ class Recovery:
     cause: str
 
 
+@dataclass(frozen=True)
+class Death:
+    """An event of `on_dead`."""
+
+    second: float
+    job: Job
+    life: int
+
+
 @dataclass
 class Life:
     """What has happened in a world.
@@ -129,6 +146,8 @@ class Life:
     :param changed_at: when the application last submitted each dedupe key.
     :param recovering: in a world without an outage, the seconds in which a recovery was listed.
     :param waiting: for each full hour, whether a task was recovering, retrying or behind a letter.
+    :param letters: the jobs that were purged or are dead in the end, each with its last life.
+    :param withdrawn: the dedupe keys that a person has withdrawn.
     """
 
     world: World
@@ -139,6 +158,9 @@ class Life:
     recovering: float = 0
     recoveries: list[Recovery] = field(default_factory=list)
     waiting: list[bool] = field(default_factory=list)
+    deaths: list[Death] = field(default_factory=list)
+    letters: list[tuple[Job, int]] = field(default_factory=list)
+    withdrawn: set[str | None] = field(default_factory=set)
 
     def delivered_at(self, job: Job) -> float | None:
         """Return the second of a job's own success."""
@@ -178,6 +200,8 @@ class _Session:
                 self._plan(world.end + WATCHED, partial(self._cancel, job))
         for second in world.deploys:
             self._plan(second, self._deploy)
+        for act in world.acts:
+            self._plan(act.second, partial(self._meddle, act))
         self._plan(world.upgrade_at, upgrade)
         self._plan(world.redrive_at, self._redrive)
         if world.pause:
@@ -186,9 +210,13 @@ class _Session:
 
     def live(self) -> Life:
         db, clock = self._db, self._clock
-        db.execute("select rdq.create_queue('chat')")
-        recover = {"recover": True, "on_event": {"queue": "chat", "handler": "say"}}
-        db.execute("select rdq.create_queue('q', %s)", [Jsonb(self._world.settings | recover)])
+        db.execute("select rdq.create_queue('chat'), rdq.create_queue('refunds')")
+        settings = {
+            "recover": True,
+            "on_event": {"queue": "chat", "handler": "say"},
+            "on_dead": {"queue": "refunds", "handler": "refund"},
+        }
+        db.execute("select rdq.create_queue('q', %s)", [Jsonb(settings | self._world.settings)])
         last_second = max(self._world.end, self._world.jobs[-1].at) + WITHIN + 8 * HOUR
         if self._world.is_endless:
             last_second = self._world.end - MINUTE
@@ -198,7 +226,17 @@ class _Session:
                 self._life.recovering += next_at - clock.now
             clock.skip_to(next_at)
         self._sample_waiting(last_second)
+        self._collect_deaths(last_second + WITHIN + HOUR)
         return self._life
+
+    def _collect_deaths(self, second: float) -> None:
+        """Go to a second at which no event can be held any more, and read all of them."""
+        life = self._life
+        self._clock.skip_to(second)
+        self._db.execute("select rdq.tick(queues => '{q}')")
+        for age, task_id, its_life in self._db.execute(_DEATHS).fetchall():
+            life.deaths.append(Death(self._clock.now + age, life.tasks[task_id], its_life))
+        life.letters += [(life.tasks[task_id], n) for task_id, n in self._db.execute(_LETTERS)]
 
     def _round(self) -> float:
         """Do what is due, and return the second at which more may be."""
@@ -344,6 +382,15 @@ class _Session:
 
     def _redrive(self) -> None:
         self._db.execute("""select rdq.start_run('redrive', '{"queue": "q"}')""")
+
+    def _meddle(self, act: Act) -> None:
+        if letter := act.do(self._db):
+            job = self._life.tasks[letter[0]]
+            if act.verb == "purge":
+                self._life.letters.append((job, letter[1]))
+            elif act.verb == "withdraw":
+                self._life.withdrawn.add(job.key)
+        self._tick_at = 0
 
     def _switch(self, verb: str, pause: Pause) -> None:
         if pause.lane is None:

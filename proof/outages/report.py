@@ -31,6 +31,8 @@ def trace(life: Life) -> str:
     lines += [
         (r.second, f"recovery of {r.handler} in {r.lane}: {r.summary}") for r in life.recoveries
     ]
+    lines += [(death.second, f"on_dead of {death.job.number}") for death in life.deaths]
+    lines += [(act.second, f"a person tries: {act.verb}") for act in life.world.acts]
     if not life.world.is_endless:
         lines += [(outage.until, "the service returns") for outage in life.world.outages]
     return "\n".join(f"{(second - START) / MINUTE:9.1f}  {line}" for second, line in sorted(lines))

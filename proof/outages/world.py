@@ -7,6 +7,7 @@ from random import Random
 from typing import Final, Literal
 
 from bench.outage.story import HOUR, MINUTE, duration
+from proof.outages.meddling import VERBS, Act
 
 Error = int | str
 """An HTTP status, or a key of `service.EXCEPTIONS`."""
@@ -101,6 +102,7 @@ class World:
     :param has_api_client: a status comes as an exception with `status_code`, and not from httpx.
     :param upgrade_at: until then, the last release is installed.
     :param redrive_at: then a person redrives all that has failed, with the default options.
+    :param acts: what else people do.
     """
 
     seed: int
@@ -117,6 +119,7 @@ class World:
     upgrade_at: float | None = None
     redrive_at: float | None = None
     pause: Pause | None = None
+    acts: Sequence[Act] = ()
 
     @property
     def end(self) -> float:
@@ -164,6 +167,7 @@ class World:
             f"{len(self.deploys)} deploys": self.deploys,
             f"an upgrade after {_after_start(self.upgrade_at)}": self.upgrade_at,
             f"a redrive after {_after_start(self.redrive_at)}": self.redrive_at,
+            f"{len(self.acts)} acts of people": self.acts,
         }
         parts = [
             f"{len(jobs)} tasks",
@@ -196,6 +200,24 @@ def draw(seed: int, *, is_plain: bool = False) -> World:
             world = _draw_outage(seed)
             if not is_plain:
                 _complicate(world, Random(f"complications of {seed}"))
+    world.jobs.sort(key=lambda job: job.at)
+    return world
+
+
+def meddled(seed: int) -> World:
+    """Return a world whose outage may outlast `within`, and in which people keep interfering."""
+    random = Random(f"meddling of {seed}")
+    phase = Phase(START, START + random.uniform(HOUR, 3 * HOUR), random.choice(PASSING_ERRORS))
+    world = _draw_small(seed, [phase], random)
+    world.settings |= {"max_attempts": 2, "recover": {"within": random.choice([HOUR, 2 * HOUR])}}
+    if world.lanes:
+        world.settings |= {"lane_order": "strict", "lane_on_dead": random.choice(["block", "park"])}
+    _add_jobs(world, 30, START, world.end + 20 * MINUTE, random)
+    for job in world.jobs:
+        job.key = random.choice([None, f"{job.lane}/{random.randrange(8)}"])
+        job.fault = random.choice([None] * 15 + [404, 422, 500])
+    # Each verb once, so that few worlds have them all.
+    world.acts = [Act(random.uniform(START, world.end + 20 * MINUTE), verb) for verb in VERBS]
     world.jobs.sort(key=lambda job: job.at)
     return world
 

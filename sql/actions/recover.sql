@@ -79,6 +79,7 @@ declare
   settings constant rdq.queue := rdq._queue(queue);
   has_policies constant boolean := rdq._has_policies(array[queue]);
   goes_back constant boolean := rdq._returns(queue);
+  has_on_dead constant boolean := (rdq._on_dead(queue)).queue is not null;
   -- The earliest failure that recovery still takes. For a broker's letters, the time at which recovery was switched on
   -- is rounded down, because RabbitMQ gives the time of a death only in whole seconds.
   oldest constant timestamptz := (
@@ -163,6 +164,8 @@ begin
       ),
       case
         when t.may_be_stale and rdq._is_superseded(t.id) then 'superseded'
+        when has_on_dead and (t.letter).task_id is not null
+          and (select true from rdq._dead_event(t.id, settings.queue, 'SENT')) then 'announced'
         when (t.letter).life > 0 and rdq._has_doubted_checkpoint(t.id) then 'checkpoint'
         -- The task is running, has been sent for an extra attempt, or is due within a second anyway.
         when t.is_out or (t.letter).task_id is null and (t.due_at > moment + interval '1 second') is not true
@@ -256,6 +259,7 @@ as $$
 declare
   taken constant uuid[] := array(select unnest(task_ids) except select unnest(rdq._duplicates(task_ids)));
 begin
+  perform rdq._note_taken(taken);
   delete from rdq.dead d where d.task_id = any (taken);
   perform rdq._give_keys(taken);
   return taken;

@@ -184,7 +184,7 @@ begin
     bool_or((
       select true
       from rdq.event_target hook
-      where hook.queue = alike.queue and hook.setting = 'on_dead' and hook.target is not null
+      where hook.queue = alike.queue and hook.setting = 'on_dead'
       limit 1
     )) as has_on_dead,
     exists (
@@ -224,7 +224,8 @@ begin
     perform rdq._wake_lanes(lane_queues, lane_ids);
   end if;
 
-  -- 6. Announce the deaths: as events if the queue has on_dead, and with NOTIFY rdq_dead if it has notify.
+  -- 6. Announce the deaths: with NOTIFY rdq_dead if the queue has notify, and as events if it has on_dead, which may
+  -- be held (dead_event.sql). A queue that has had on_dead may still have rows there, which these deaths outdate.
   -- Deaths that block nothing and hold no key may be a batch of cancelled calls, for which the first one stands.
   if blocks_nothing and keyed_ids is null and rdq._is_silent_cancelled_call(deaths[1]) then
     return;

@@ -32,6 +32,8 @@ begin
     from rdq.dead_event e
     where e.task_id = i.id
   ) is not true;
+  -- The row of an earlier death says nothing about this one, and a SENT one would keep recovery from it.
+  delete from rdq.dead_event e where e.task_id = any (array(select l.task_id from unnest(letters) l));
   unheld := rdq._hold_dead_events(letters);
   perform rdq._send_dead_events(unheld) where unheld <> '{}';
 end
@@ -57,13 +59,11 @@ begin
       select d.task_id, d.queue, d.life, 'HELD', d.dead_at, r.until,
         -- Nothing supersedes a letter that its strict lane waits for.
         case when d.blocks is not true then
-          (select substr(rdq._key_hash(t.dedupe_key), 1, 8) from rdq.task t where t.id = d.task_id)
+          (select rdq._end_hash(rdq._key_hash(t.dedupe_key), t.handler) from rdq.task t where t.id = d.task_id)
         end
       from rdq._may_recover(recovering.queue, recovering.task_ids) r
       cross join lateral (select d.* from rdq.dead d where d.task_id = r.task_id limit 1) d
-      on conflict on constraint dead_event_pkey do update
-      set (queue, life, state, dead_at, held_until, key_hash)
-        = (excluded.queue, excluded.life, excluded.state, excluded.dead_at, excluded.held_until, excluded.key_hash)
+      on conflict on constraint dead_event_pkey do update set state = 'HELD', held_until = excluded.held_until
       returning dead_event.task_id
     )
     select held || array_agg(w.task_id) into held from written w;
@@ -106,6 +106,21 @@ begin
   select l.task_id, l.queue, l.life, 'SENT' from unnest(letters) l
   on conflict on constraint dead_event_pkey do update
   set (queue, life, state, dead_at, held_until, key_hash) = (excluded.queue, excluded.life, 'SENT', null, null, null);
+end
+$$;
+
+-- Notes that recovery takes these letters, which the caller has locked. Under an old snapshot, the insert fails
+-- (40001) for a letter whose event was sent since.
+create or replace function rdq._note_taken(task_ids uuid[]) returns void
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+begin
+  insert into rdq.dead_event (task_id, queue, life, state)
+  select d.task_id, d.queue, d.life, 'UNKNOWN'
+  from rdq.dead d
+  where d.task_id = any (task_ids) and (rdq._on_dead(d.queue)).queue is not null
+  on conflict do nothing;
 end
 $$;
 
@@ -254,7 +269,7 @@ begin
     select older.place
     from unnest(ended) k
     cross join lateral (
-      select t.created_at from rdq.task t
+      select t.handler, t.created_at from rdq.task t
       where t.id = k.task_id
         and (select a.outcome from rdq.attempt a where a.task_id = t.id order by a.attempt_no desc limit 1)
           = 'SUCCEEDED'
@@ -264,7 +279,7 @@ begin
     cross join lateral (
       select o.ctid as place
       from rdq.dead_event o
-      where o.key_hash = substr(k.key_hash, 1, 8) and o.state = 'HELD'
+      where o.key_hash = rdq._end_hash(k.key_hash, newer.handler) and o.state = 'HELD'
         and (o.queue = k.queue and o.dead_at < s.at) is true
         and (select t.created_at < newer.created_at from rdq.task t where t.id = o.task_id)
       for update skip locked

@@ -137,6 +137,8 @@ begin
     select l.*, rdq._withdrawn_reason(l.task_id, l.queue, l.life, l.reason) as new_reason from unnest(letters) l
   loop
     perform rdq._close_withdrawal(letter.task_id, letter.life);
+    delete from rdq.dead_event e
+    where e.task_id = letter.task_id and (letter.new_reason = 'CANCELLED' and e.state in ('HELD', 'DORMANT')) is true;
     continue when letter.reason = letter.new_reason and letter.blocks is not true;
     update rdq.dead x
     set reason = letter.new_reason, blocks = case when x.lane_id is not null then false end,
@@ -289,22 +291,31 @@ declare
     where x.lane_id = _go_on_without.lane_id and x.blocks and rdq._waits_for_dead(rdq._queue(_go_on_without.queue))
     order by x.seq limit 1
   );
+  locked rdq.dead[];
   parked rdq._ticket[];
 begin
   -- Parked letters wait for their head to be sent, which will never happen now. So they wait again with the budgets that
-  -- they had, up to the first letter that has died for another reason. Reads dead_blocking.
+  -- they had, up to the first letter that has died for another reason, or whose event of on_dead was sent. Reads
+  -- dead_blocking.
   if head.reason = 'BEHIND' and head.seq > _go_on_without.seq then
+    locked := array(
+      select p
+      from rdq.dead p
+      where p.lane_id = head.lane_id and p.blocks and p.seq <= coalesce((
+        select o.seq - 1 from rdq.dead o
+        where o.lane_id = head.lane_id and o.blocks and o.reason <> 'BEHIND' order by o.seq limit 1
+      ), p.seq)
+      order by p.seq
+      for update
+    );
     with taken as (
       delete from rdq.dead x
       where x.task_id = any (array(
-        select p.task_id
-        from rdq.dead p
-        where p.lane_id = head.lane_id and p.blocks and p.seq <= coalesce((
-          select o.seq - 1 from rdq.dead o
-          where o.lane_id = head.lane_id and o.blocks and o.reason <> 'BEHIND' order by o.seq limit 1
-        ), p.seq)
-        order by p.seq
-        for update
+        select l.task_id
+        from unnest(locked) l
+        where (
+          l.seq >= (select min(o.seq) from unnest(locked) o, rdq._dead_event(o.task_id, o.queue, 'SENT'))
+        ) is not true
       ))
       returning x.*
     )

@@ -18,8 +18,8 @@ begin
 end
 $$;
 
--- Returns the reasons of a dead letter, in this order: what may still send it (a run or recovery), why it died, and why
--- recovery will not send it.
+-- Returns the reasons of a dead letter, in this order: what may still send it (a run or recovery), why it died, why
+-- recovery will not send it, and whether its event is held.
 create or replace function rdq._why_dead(task rdq.task, letter rdq.dead, archived_at timestamptz)
 returns table (code text, kind text, not_before timestamptz, facts jsonb)
 language plpgsql stable
@@ -106,6 +106,13 @@ begin
     select 5, 0, state, k.kind, null, death from death_kind k
   )
   select r.code, r.kind, r.not_before, r.facts from reason r order by r.rank, r.place;
+  return query
+  select 'event_held', null, null::timestamptz, jsonb_build_object('until', coalesce(
+    (select r.until from rdq._may_recover(task.queue, array[task.id]) r),
+    least(e.held_until, e.dead_at + (select s.within from rdq._recover_setting(task.queue) s))
+  ))
+  from rdq._dead_event(task.id, task.queue, 'HELD') e
+  where (rdq._on_dead(task.queue)).target is not null;
   if exists (select from rdq.stopping s where s.queue = task.queue) then
     return query
     select 'stopping', null, null::timestamptz, jsonb_build_object('runner', min(h.runner))

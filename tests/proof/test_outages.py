@@ -1,15 +1,15 @@
-"""The eight properties of recovery hold in a sample of generated outages, and can fail."""
+"""The nine properties of recovery hold in a sample of generated outages, and can fail."""
 
 from contextlib import closing, contextmanager
 from itertools import pairwise
 
 import pytest
 
-from proof.outages import report
+from proof.outages import final, report
 from proof.outages.databases import Databases
 from proof.outages.judge import MOST_TRIES, PATIENCE, judge, judge_steady
 from proof.outages.life import live
-from proof.outages.world import draw, steady
+from proof.outages.world import draw, meddled, steady
 
 SAMPLE = range(1, 25)
 # Retention deletes the success that a bad task is judged by; deploys use up a letter's tries;
@@ -18,6 +18,7 @@ CORNERS = (85, 5055, 9551)
 # Handlers share an outage; an error returns beside a bad task; a database restarts; an error
 # changes in a pause, and never ends.
 ON_CALL = (25, 34, 46, 65, 67, 74, 9095, 11086)
+MEDDLED = range(6)
 BUSY = {"tasks": 1500, "hours": 5, "batch": 10}
 
 
@@ -63,6 +64,24 @@ def test_the_delay_of_a_bad_task_does_not_hold_up_the_letters_with_its_error(dat
 @pytest.mark.parametrize("seed", range(SAMPLE.stop, 301))
 def test_that_holds_in_many_more_worlds(databases, seed):
     assert_holds(draw(seed), databases)
+
+
+def assert_final(world, databases):
+    life = live(world, databases)
+
+    assert life.deaths
+    assert list(final.regrets(life)) == [], f"{world.story()}\n{report.trace(life)}"
+
+
+@pytest.mark.parametrize("seed", MEDDLED)
+def test_on_dead_is_final_whatever_people_do(databases, seed):
+    assert_final(meddled(seed), databases)
+
+
+@pytest.mark.thorough(reason="repeats: 100 worlds take minutes")
+@pytest.mark.parametrize("seed", range(MEDDLED.stop, 100))
+def test_on_dead_is_final_in_many_more_worlds(databases, seed):
+    assert_final(meddled(seed), databases)
 
 
 def test_the_sample_has_every_complication():
@@ -124,3 +143,9 @@ def with_fault(databases, function, right, wrong):
 def test_a_fault_that_is_put_back_is_found(databases, function, right, wrong, world, broken):
     with with_fault(databases, function, right, wrong):
         assert broken in judge(live(world, databases)).faults
+
+
+def test_an_event_that_is_never_sent_is_missed(databases):
+    with with_fault(databases, "rdq._send_held_events", "held <> '{}'", "false"):
+        regrets = list(final.regrets(live(meddled(0), databases)))
+    assert any("without an event" in regret for regret in regrets)

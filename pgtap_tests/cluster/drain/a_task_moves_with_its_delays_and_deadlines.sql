@@ -1,6 +1,6 @@
 begin isolation level read committed;
 \ir ../../helpers/recovery.psql
-select plan(8);
+select plan(9);
 
 create function pg_temp.move() returns void
 language plpgsql
@@ -42,6 +42,10 @@ select pg_temp.move();
 select ok(is_refusal, 'a refusal stays one') from rdq.attempt where queue = 'q';
 
 select task_id as id from rdq.dead \gset
+savepoint held;
+select is(rdq._take_out(array[:'id'::uuid]) #> '{0,envelope_version}', '1.3', 'an older node refuses a held event');
+rollback to held;
+delete from rdq.dead_event;
 savepoint plain;
 select rdq._take_out(array[:'id'::uuid]) as first_copy \gset
 select is(:'first_copy'::jsonb #> '{0,envelope_version}', '1', 'a node of any release takes a plain task');

@@ -64,7 +64,7 @@ select is(pg_temp.dead(), 'old CANCELLED', 'a retrying task does not return to i
 rollback to waiting;
 select rdq.alter_queue('q', '{"max_attempts": 1}'), pg_temp.down(503), pg_temp.work(), pg_temp.probe();
 select pg_temp.start(), pg_temp.withdraw(), pg_temp.fail('old', 'PERMANENT');
-select is(pg_temp.dead() || '; ' || pg_temp.told('dead'), 'old CANCELLED; dead http.503', 'nor does a letter die anew');
+select is(pg_temp.dead() || '; ' || pg_temp.told('dead'), 'old CANCELLED; ', 'nor does a letter die anew');
 
 select * from finish();
 rollback;

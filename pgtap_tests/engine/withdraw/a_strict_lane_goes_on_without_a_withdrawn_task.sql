@@ -2,6 +2,9 @@ begin;
 \ir ../../helpers/withdraw.psql
 select plan(21);
 
+-- A parked letter whose event was sent stays dead: see engine/dead_event.
+select rdq.alter_queue('q', '{"on_dead": null}');
+
 select rdq.alter_queue('q', '{"recover": false, "max_attempts": 5, "lane_order": "strict"}');
 select pg_temp.remind('a' || n, 'k' || n, 'a') from generate_series(1, 4) n;
 savepoint waiting;

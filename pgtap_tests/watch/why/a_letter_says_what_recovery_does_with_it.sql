@@ -3,6 +3,9 @@ begin;
 \ir ../../helpers/why.psql
 select plan(28);
 
+-- engine/dead_event tests what a held event adds.
+select rdq.alter_queue('q', '{"on_dead": null}');
+
 select pg_temp.down(503), pg_temp.lose('a', 12);
 select is(pg_temp.why('a1'), 'recovering, dead/attended', 'recovery comes before the death');
 select is(pg_temp.next_attempt_at('a1'), next_probe_at, 'the next attempt is the next probe') from rdq.recoveries();

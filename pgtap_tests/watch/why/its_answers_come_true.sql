@@ -179,11 +179,11 @@ select is_empty($$
 $$, 'every task has an answer, and every reason its words');
 select ok(count(*) > 0, 'some tasks had several holds at once') from trial where jsonb_array_length(answer) >= 4;
 
--- Brokers, a second session or server, patterns of failures and rows that were deleted by hand have tests of their own.
+-- Brokers, events, a second session or server, patterns of failures and rows that were deleted by hand have tests of their own.
 select set_eq(
   $$select code from rdq._why_phrases() where code is not null
     except select jsonb_array_elements(answer) ->> 'code' from trial$$,
-  '{sent,awaited,presumed,no_intake,locked,damaged,pattern,subscriber}'::text[], 'all other codes were reached'
+  '{sent,awaited,presumed,no_intake,locked,damaged,pattern,subscriber,event_held}'::text[], 'all other codes were reached'
 );
 
 select * from finish();
