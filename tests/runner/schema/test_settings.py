@@ -59,6 +59,7 @@ def test_also_if_the_step_has_missed_it(installed_by, release_of):
     dsn = installed_by(release_of(LATEST).install)
     execute(dsn, "select rdq.create_queue('meanwhile')")
     with_psql(dsn)
+    # As on a subscriber, or if the last release creates the queue just after the step.
     execute(dsn, "delete from rdq.queue_setting; select rdq.create_queue('later')")
     assert execute(dsn, "select queue, dedupe_while from rdq.queues order by 1") == [
         ("later", "waiting"),

@@ -400,7 +400,8 @@ def test_the_1_of_a_handler_stays_until_the_file_gives_another_value(apply: Appl
 def test_a_1_that_is_set_while_apply_begins_stays(apply: Apply, connect: Connect, db: Any) -> None:
     apply("[queues.q]\nambiguous_attempts = 2\n")
     blocks = """select exists (
-        select from pg_locks where not granted and pg_backend_pid() = any (pg_blocking_pids(pid)))"""
+        select from pg_locks
+        where not granted and pg_backend_pid() = any (pg_blocking_pids(pid)))"""
     with ThreadPoolExecutor(1) as pool, (operator := connect()).transaction():
         operator.execute("""select rdq.alter_queue('q', '{"ambiguous_attempts": 1}')""")
         applied = pool.submit(apply, "[queues.q]\n")
