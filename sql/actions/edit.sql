@@ -189,7 +189,7 @@ declare
   criteria constant jsonb := rdq._criteria(run);
 begin
   perform rdq._refuse_checkpoint(format(
-    rdq._inflected('%s of these tasks {has|have} a checkpoint, such as %s', count(*)),
+    rdq._inflected('%s of these tasks, such as %s, {has|have} a checkpoint', count(*)),
     count(*), min(d.task_id::text collate "C")
   ))
   from rdq._letters_of(run, criteria, task_ids) d

@@ -157,7 +157,8 @@ begin
     where (ticket.task_id in (select unnest(keyed_ids) except select unnest(without_span))) is true;
     misordered := array(select unnest(misordered) except select unnest(withdrawn));
     key_held := rdq._duplicates(
-      array(select unnest(keyed_ids) except select unnest(without_span || misordered || withdrawn)), to_queue, to_handler
+      array(select unnest(keyed_ids) except select unnest(without_span || misordered || withdrawn)),
+      to_queue, to_handler
     );
     -- Where the redrive overrules a withdrawal, confine that withdrawal to the life that has ended. Otherwise it would
     -- cancel the task again in its new life.

@@ -98,8 +98,8 @@ from you. It works in one transaction, and stops after half of the session''s `s
 can call it again; that were `reverted` before; that are `dead` again and had no edit; that were `retrying` before, and have failed again; and that somebody
 has `changed` since. So only the last edit of a task can be undone, and only while the audit has it.
 
-A checkpoint stays. If it was saved for the payload or handler that is taken back, `summary` warns of that, and recovery
-leaves the letter to you.
+A checkpoint stays. If it was saved for the payload or handler that is taken back, `summary` says so, and only a redrive
+with `keep_checkpoint` or `clear_checkpoint` sends the letter.
 
 Errors: RD003, RD004 (the run is no redrive), RD010.';
 

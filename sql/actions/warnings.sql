@@ -21,8 +21,11 @@ declare
   selection constant jsonb := rdq._criteria(run);
   uncaused constant jsonb := selection - '{cause,except_reason}'::text[];
   -- Deadlines and dedupe keys are in rdq.task, where a lookup reads four pages. So only one task in every "stride" is
-  -- looked up, chosen by the hash of its id, and the counts are multiplied by stride.
-  stride constant integer := greatest(ceil(run.matched / 10000.0), 1);
+  -- looked up, chosen by the hash of its id, and the counts are multiplied by stride. The expired letters count
+  -- towards the limit, since finding them has read rdq.task already.
+  stride constant integer := greatest(
+    ceil((run.matched + coalesce((run.left_out -> 'expired')::bigint, 0)) / 10000.0), 1
+  );
   about constant text := case when stride > 1 then 'about ' end;
   -- A shorter deadline gets a warning: even a healthy worker may take this long to poll again, or to have a free slot.
   short constant interval := '10 seconds';

@@ -23,7 +23,9 @@ class Forms(HTMLParser):
             self.found[action.partition("?")[0].rpartition("/")[2]] = action, self._fields
         elif tag == "textarea":
             self._area = given.get("name")
-        elif tag in ("input", "button") and "name" in given and given.get("type") != "checkbox":
+        elif given.get("type") in ("checkbox", "radio"):
+            return
+        elif tag in ("input", "button") and "name" in given:
             self._fields[given["name"]] = given.get("value", "")
 
     def handle_data(self, data: str) -> None:

@@ -9,6 +9,7 @@ from rdq_admin.operations import runs
 from rdq_runner.database.enumerations import AUDIT_ACTIONS
 from tests.support.browsers import ENVIRONMENT, visitor, words
 from tests.support.incidents import Incident, link, send
+from tests.support.letters import letter
 from tests.support.servers import Api, Site
 from tests.support.waiting import wait_until
 
@@ -276,3 +277,24 @@ def test_a_stored_run_with_a_canary_and_every_action_of_the_audit_are_shown(cons
     audit = words(first) + words(ada.get(link(first, "Next page")))
     for action in (*AUDIT_ACTIONS, "redrive_where", "retry_now_batch"):
         assert f"Action {action} " in audit
+
+
+def test_expired_letters_are_sent_only_after_a_preview_with_them(console: Api, site: Site) -> None:
+    ada, task = visitor(console, "operator"), letter(site, queue := site.queue())
+    late = "update rdq.task set created_at = '2020-01-01', give_up_at = '2020-01-02' where id = %s"
+    site.db.execute(late, [task])
+    page = ada.get("/runs/redrive/new", params={"queue": queue})
+    assert "1 whose deadline has passed" in words(page)
+    assert "expired=yes" in page.text
+    page = ada.get("/runs/redrive/new", params={"queue": queue, "expired": "yes"})
+    assert "Start the redrive of 1" in words(page)
+
+
+def test_a_scheduled_task_runs_now_only_if_its_box_is_ticked(console: Api, site: Site) -> None:
+    ada = visitor(console, "operator")
+    task = site.value("select rdq.submit(%s, 'h', 'x', run_at => now() + '9 days')", site.queue())
+    for life, (ticked, waits) in enumerate((({}, True), ({"run_now": "yes"}, False))):
+        site.db.execute("select rdq.cancel(%s)", [task])
+        assert "Run it now instead" in words(ada.get(f"/tasks/{task}"))
+        ada.post(f"/tasks/{task}/redrive", data={"if_life": life, **ticked})
+        assert site.value("select due_at > now() from rdq.due where task_id = %s", task) is waits

@@ -143,6 +143,8 @@ class Task:
     give_up: Window | None = None
     span: timedelta | None = None
     """From the first start to the deadline: a redrive extends the deadline by so much."""
+    first_start: Window | None = None
+    """No redrive starts it earlier, and none by filter once its span has passed since."""
     lane: str | None = None
     handler: str = "h"
     run_at: Window | None = None
@@ -186,6 +188,16 @@ class Task:
     def without_span(self) -> bool:
         """Whether it was submitted after its own deadline."""
         return self.span is not None and self.span <= timedelta()
+
+    @property
+    def own_deadline(self) -> Window | None:
+        """The deadline of its submit, unless that had passed already."""
+        if self.first_start and self.span and not self.without_span:
+            return self.first_start + self.span
+        return None
+
+    def has_expired(self, now: Window) -> bool:
+        return self.own_deadline is not None and self.own_deadline.high <= now.low
 
     def of_this_life(self) -> Iterator[Attempt]:
         return (attempt for attempt in self.attempts if attempt.life == self.life)
@@ -497,7 +509,13 @@ class Model:
         """Name the times at which something changes by itself."""
         for task in self.tasks.values():
             settings = self.settings(task)
-            for window in (task.due, task.give_up, task.expires):
+            for window in (
+                task.due,
+                task.give_up,
+                task.expires,
+                task.first_start,
+                task.own_deadline,
+            ):
                 if window:
                     yield window.high
             for keep in (settings.keep_succeeded, settings.keep_dead):

@@ -95,6 +95,8 @@ class Producers(World):
         assert task_id == new_id
         if give_up is None and settings.give_up_after:
             task.give_up = now.or_later(run_at) + settings.give_up_after
+        first_start = self.database.seen()[task_id].first_start
+        task.first_start = Window(first_start, first_start)
         self.model.tasks[task_id] = task
         if error is None:
             task.wait(now.or_later(run_at))

@@ -161,6 +161,7 @@ class World(RuleBasedStateMachine):
         give_up: Window | None = None,
         to_queue: str | None = None,
     ) -> None:
+        start = start.or_later(task.first_start)
         task.life += 1
         task.queue = to_queue or task.queue
         task.wait(start)
