@@ -171,7 +171,7 @@ comment on function rdq.hand_over(
 - `new`: this call has stored the task. Of concurrent calls with one id, or one new dedupe key where `dedupe_while` is
   `live`, exactly one is told so.
 - `known`: a task with this `task_id` was submitted before, and nothing has changed
-- `joined`: a task with this `dedupe_key` and handler does the work; the id is that of this task, and nothing has changed
+- `joined`: a task with this `dedupe_key` and handler does the work; the id is that task''s, and nothing has changed
 - `running`: only if `error` has `"unless_running": true`, as that of a guard does. The handler is a callback, and a
   task of it with this `task_id`, payload or `dedupe_key` is running. The id is null, and nothing has changed. The
   caller may be the receiver of that very callback, so it must fail. A child process of a worker gives `"anywhere"` for

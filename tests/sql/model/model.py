@@ -147,8 +147,6 @@ class Task:
     """No redrive starts it earlier, and none by filter once its span has passed since."""
     lane: str | None = None
     handler: str = "h"
-    run_at: Window | None = None
-    """The first start that its producer has asked for."""
     passed: bool = False
     """Whether it is a dead letter that its lane will never wait for again."""
     withdrawn_in: int | None = None
@@ -249,9 +247,9 @@ class Task:
 
     def starts_after(self, start: Window) -> bool:
         """Whether it still waits for a first start that is later than this."""
-        if self.status != "PENDING" or self.run_at is None or self.due is None:
+        if self.status != "PENDING" or self.first_start is None or self.due is None:
             return False
-        return min(self.run_at.low, self.due.low) > start.high
+        return min(self.first_start.low, self.due.low) > start.high
 
     def takes_work(self, settings: Settings, now: Window) -> bool:
         """Whether it is live, and runs or can still run."""
@@ -354,7 +352,7 @@ class Model:
         self, queue: str, work: Task, now: Window, handler: str | None = None
     ) -> list[Task]:
         """Return the tasks to which a submit or a redrive may leave this work."""
-        same, start = (queue, work.key, handler or work.handler), now.or_later(work.run_at)
+        same, start = (queue, work.key, handler or work.handler), now.or_later(work.first_start)
         keyed = (t for t in self.tasks.values() if t.key and (t.queue, t.key, t.handler) == same)
         wanted = (task for task in keyed if not task.withdrawn and not task.starts_after(start))
         return [task for task in wanted if task.takes_work(self.queues[queue], now)]

@@ -14,7 +14,7 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 import psycopg
 
@@ -154,9 +154,9 @@ class _Application:
             kept = protections.kept(stored, given)
             settings = {name: value for name, value in settings.items() if name not in kept}
             if isinstance(handlers := given.get("handlers"), Mapping):
-                settings["handlers"] = handlers = dict(handlers)
+                settings["handlers"] = policies = dict[str, Any](handlers)
                 for handler, ones in protections.kept_in_handlers(stored, given).items():
-                    handlers[handler] = {**handlers.get(handler, {}), **ones}
+                    policies[handler] = {**policies.get(handler, {}), **ones}
                     kept |= {f"handlers.{handler}.{name}": one for name, one in ones.items()}
             self.changes.left_alone += [
                 f"queue {queue}: {name} = {_shown(name, value)}" for name, value in kept.items()
