@@ -98,7 +98,8 @@ begin
       array['content_type is not valid', 'Give a media type of at most 240 characters, such as application/json.']
     when not rdq._is_usable_time(run_at) or not rdq._is_usable_time(task.give_up_at) then
       array['run_at or give_up_at is out of bounds', 'Give a time before the year 10000, or null.']
-    when run_at > task.give_up_at then
+    -- A failed call dies of its deadline instead. A guard's delay counts from the failure, and a refusal would lose it.
+    when run_at > task.give_up_at and error is null then
       array[format('run_at (%s) is later than give_up_at (%s)', run_at, task.give_up_at),
         'The task could never run. Correct one of the two.']
   end;

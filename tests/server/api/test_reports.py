@@ -45,6 +45,15 @@ def test_a_report_counts_once_and_a_hidden_task_is_like_none(
     assert problem(worker.post(path, json=body), 409)["task_status"] == status
 
 
+@pytest.mark.parametrize(("has_begun", "status"), [(False, "PENDING"), (True, "DEAD")])
+def test_a_release_after_the_start_ends_a_task_that_runs_once(site, api, has_begun, status):
+    worker, queue = api.client("worker"), site.queue()
+    site.value("""select rdq.alter_queue(%s, '{"ambiguous_attempts": 1}')""", queue)
+    task = held(site, worker, queue)
+    path = f"/v1/tasks/{task.pop('task_id')}/release"
+    assert worker.post(path, json=task | {"has_begun": has_begun}).json()["status"] == status
+
+
 def test_batches_mark_what_is_stale(site: Site, api: Api) -> None:
     worker, queue = api.client("worker"), site.queue()
     good, bad, running = (held(site, worker, queue) for _ in range(3))
