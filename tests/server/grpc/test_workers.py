@@ -55,8 +55,9 @@ def test_a_task_goes_on_after_a_snooze_a_death_and_a_moved_checkpoint(stub, site
 def test_a_release_after_the_start_ends_a_task_that_runs_once(stub, site):
     worker, queue = stub("worker"), site.queue()
     site.value("select rdq.submit(%s, 'h', 'x', max_attempts => 1)", queue)
-    assert worker("Release", **claim(worker, queue)).status == "PENDING"
-    assert worker("Release", **claim(worker, queue), has_begun=True).status == "DEAD"
+    worker("Release", **claim(worker, queue))
+    worker("Release", **claim(worker, queue), has_begun=True)
+    assert site.value("select reason from rdq.dead where queue = %s", queue) == "AMBIGUOUS"
 
 
 def test_a_claim_fits_the_default_limit_of_a_client_and_can_be_repeated(stub, site):
