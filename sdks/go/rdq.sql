@@ -28,8 +28,8 @@ begin
   ) then
     installed := rdq.revision();
   end if;
-  if installed < 41 then
-    set local rdq.upgrade_tables = '{}';
+  if installed < 42 then
+    set local rdq.upgrade_tables = '{dead}';
     set local rdq.upgrade_functions = on;
     execute $rdq_files$-- Begin: what every way of installing does first. It waits for other installations, and takes all locks.
 --
@@ -1853,6 +1853,42 @@ alter table rdq.token
 
 alter table rdq.access add column if not exists has_functions boolean;
 $rdq_files$; end if;
+    execute $rdq_files$-- The queues that exist keep dedupe_while = live, while new ones get "waiting".
+--
+-- A queue with "waiting" has a row, so this step may run again at any time. A queue that it misses, because the last
+-- release creates it during the upgrade, counts as "live" too: see _unstored_settings().
+do $$
+begin
+  -- A logical subscriber gets these rows from its publisher, and its own would stop the replication.
+  if has_table_privilege('pg_catalog.pg_subscription_rel', 'select') then
+    insert into rdq.queue_setting (queue, setting, value)
+    select q.queue, 'dedupe_while', '"live"'
+    from rdq.queue q
+    where not exists (select from pg_catalog.pg_subscription_rel r where r.srrelid = 'rdq.queue_setting'::regclass)
+    on conflict do nothing;
+  end if;
+end
+$$;
+
+-- What has become of the "dead" event of a letter: see sql/engine/dead_event.sql.
+create table if not exists rdq.dead_event (
+  task_id uuid not null,
+  queue text collate "C" not null,
+  life integer not null,
+  state text collate "C" not null,
+  dead_at timestamptz,
+  held_until timestamptz,
+  key_hash bytea,
+  primary key (task_id),
+  check (state in ('HELD', 'DORMANT', 'SENT', 'UNKNOWN'))
+) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+create index if not exists dead_event_by_end on rdq.dead_event (queue, held_until) where state = 'HELD';
+create index if not exists dead_event_by_death on rdq.dead_event (queue, dead_at) where state = 'HELD';
+create index if not exists dead_event_by_key on rdq.dead_event (key_hash) where state = 'HELD' and key_hash is not null;
+
+-- The dead letters that retention may delete: see sql/upkeep/retention.sql.
+create index if not exists dead_to_retain on rdq.dead (queue, dead_at) where not coalesce(blocks, false);
+$rdq_files$;
     execute $rdq_files$-- Citus copies: Citus has copied functions of 0.2.0 to the worker nodes, some with EXECUTE for PUBLIC.
 --
 -- Objects of the application may depend on the copies, so they are not dropped. Instead, PUBLIC loses its rights, and
@@ -2123,9 +2159,19 @@ as $$
         'create index dead_by_redrive on rdq.dead (redrive_id, dead_at, task_id) where redrive_id is not null'),
       ('dead', 'dead_by_time', 'create index dead_by_time on rdq.dead (dead_at, task_id)'),
       ('dead', 'dead_pkey', 'primary key (task_id)'),
+      ('dead', 'dead_to_retain',
+        'create index dead_to_retain on rdq.dead (queue, dead_at) where not coalesce(blocks, false)'),
       ('dead', 'dead_to_withdraw',
         'create index dead_to_withdraw on rdq.dead (hashtextextended(queue, 0::bigint), task_id) where '
         'coalesce(blocks or reason <> ''CANCELLED'', false)'),
+      ('dead_event', 'dead_event_by_death',
+        'create index dead_event_by_death on rdq.dead_event (queue, dead_at) where state = ''HELD'''),
+      ('dead_event', 'dead_event_by_end',
+        'create index dead_event_by_end on rdq.dead_event (queue, held_until) where state = ''HELD'''),
+      ('dead_event', 'dead_event_by_key',
+        'create index dead_event_by_key on rdq.dead_event (key_hash) where state = ''HELD'' and key_hash is not'
+        ' null'),
+      ('dead_event', 'dead_event_pkey', 'primary key (task_id)'),
       ('death_count', 'death_count_by_time',
         'create index death_count_by_time on rdq.death_count (queue, last_at) where folded'),
       ('death_count', 'death_count_pkey', 'primary key (queue, folded, fingerprint, last_at, id)'),
@@ -2406,43 +2452,43 @@ as $$
     _edit_sent, _end_doubt, _end_incidents, _ends, _enveloped_task, _error_rules, _event_settings, _expect_dead,
     _expected_life, _expire_tasks, _expired_leases, _exported, _facts, _fail, _fail_fast, _fail_first, _failed_attempt,
     _failing_share, _failure_matches, _filter, _find_failing, _finding, _findings, _flow_settings, _follow,
-    _follow_causes, _follow_failing, _follow_key, _follow_the_clock, _forget_causes, _forget_lost_roles,
-    _forget_lost_tokens, _forget_places, _forget_selections, _free_places, _frequent_lanes, _go_on_recovering, _halted,
-    _has_calmed, _has_edited_dead, _has_healthy_peer, _has_host_triggers, _has_nothing_to_recover, _has_overdue,
-    _has_passed_trial, _has_progress, _has_span, _has_time_literal, _head, _health, _hearten, _held_by, _hold_key,
-    _hold_on, _hold_until_commit, _in_lane, _in_streaks, _is_behind, _is_blank, _is_busy_code, _is_callback_running,
-    _is_calm, _is_history_too_large, _is_json_document, _is_key_held, _is_left_alone, _is_on_trial, _is_only_ordered,
-    _is_paused, _is_plain_failure, _is_recovering, _is_selected, _is_stopped, _is_stuck, _is_ticket_locked, _is_unfit,
-    _join_live, _join_waiting, _judge_failing, _judge_redrive, _judge_told, _judged, _keep_apart, _keep_gate_until,
-    _keep_places, _keep_turns, _key_filter, _known_no_more, _lane_rules, _lanes_to_sweep, _lanes_with_dead,
-    _lanes_with_letters, _last_sent_by, _late_success_warnings, _lately_run, _latest_letters, _lease_out, _left_of,
-    _lenders, _lent_key, _let_rest, _letter_warnings, _letters, _letters_in, _lift_causes, _lift_lanes, _line_ahead,
-    _live_matching, _lock_for_upgrade, _lock_note, _lock_recovery, _lock_redrive, _lock_tasks_of_key, _longest_grace,
-    _many, _many_at_once, _marked, _matched_by_queue, _max_out, _may_borrow_key, _may_follow_key, _may_halt,
-    _may_see_run, _missing_privileges, _move_redrive, _move_where, _needs_a_person, _needs_canary, _needs_rows,
-    _never_worked, _new_gate, _new_incident, _new_redrive, _new_task, _newest, _newest_code_version, _newest_matching,
-    _newest_of_few, _newest_of_fingerprint, _newest_of_queue, _newest_read, _news, _next_attempt, _next_attempts,
-    _next_dead, _next_turn_at, _not_before, _note_first_checkpoint, _note_news, _note_redriven, _note_repeats,
-    _note_spared, _numbered_key, _observe, _observed, _oldest_selected, _opened_if_proven, _origin_has, _overlapping,
-    _overlaps, _parked, _parse_tasks, _pass_dead, _passes, _patch_warnings, _pause_for_drain, _pinned_type,
-    _prepare_lanes, _probe, _probe_causes, _purge_audited, _put_back, _ran_again, _read_action, _read_inbox,
-    _read_selection, _read_tasks, _recall_unwanted, _recover_queue, _recovering_incidents, _recovers,
-    _recovery_is_paused, _redrive, _redrive_counts, _redrive_groups, _redrive_one, _redrive_run, _redrive_warnings,
-    _redrive_where, _refuse, _refuse_recover, _regroup, _released_options, _renew_places, _repeat, _report,
-    _report_each, _reported_class, _reports_refusal, _requested_before, _requested_redrive, _reschedule, _restore_one,
-    _resumed, _retain, _retire_empty, _retire_gate, _retry_now, _retry_options, _retry_selection, _retrying_again,
-    _return_key, _revert, _reverted_since, _review_causes, _review_deaths, _revoke_from_public, _round, _run_in_the_way,
-    _run_pressure, _scheduled_ahead, _search_task, _searched_keys, _seems_unserved, _select_ids, _selected_by_queue,
-    _selection, _send, _send_about_cause, _send_canary, _send_heads, _send_next, _send_spread, _serve_each, _serve_lane,
-    _serve_turns, _serves_redrive, _set_event_targets, _set_lock_timeout, _setback, _setting_rules, _settings_carrying,
-    _settled, _share_key, _sieves, _skips_of_redrive, _slow_start_allows, _source_warnings, _start_heads,
-    _start_recovery_run, _starts_slowly, _store_redrive, _store_selection, _store_stacks, _succeed, _summary, _suspect,
-    _sweep_loose_stacks, _sweep_stacks, _take, _take_after, _take_heads, _take_mutex, _take_of_lane, _take_probes,
-    _take_turn, _take_turns, _tallies, _tally, _task_ahead, _tasks_carrying, _tasks_of_key, _tell_cause, _tell_end,
-    _tell_ongoing, _tell_recovery, _term_edge, _term_pattern, _ticket, _totals, _traces, _try_key, _try_turn, _turn,
-    _typed_members, _unpark, _vanished_attempt, _wait_after, _waiting_in, _waiting_lanes, _waits, _wake_others,
-    _weigh_evidence, _whole_failure, _wind_up, _with_fact, _with_released_guard, _with_task_ids, _withdrawals,
-    _word_edge
+    _follow_causes, _follow_failing, _follow_key, _follow_the_clock, _forbids_repeat, _forget_causes,
+    _forget_lost_roles, _forget_lost_tokens, _forget_places, _forget_selections, _free_places, _frequent_lanes,
+    _go_on_recovering, _halted, _has_calmed, _has_edited_dead, _has_healthy_peer, _has_host_triggers,
+    _has_nothing_to_recover, _has_overdue, _has_passed_trial, _has_progress, _has_span, _has_time_literal, _head,
+    _health, _hearten, _held_by, _hold_key, _hold_on, _hold_until_commit, _in_lane, _in_streaks, _is_behind, _is_blank,
+    _is_busy_code, _is_callback_running, _is_calm, _is_history_too_large, _is_json_document, _is_key_held,
+    _is_left_alone, _is_left_to_holder, _is_on_trial, _is_only_ordered, _is_paused, _is_plain_failure, _is_recovering,
+    _is_selected, _is_stopped, _is_stuck, _is_ticket_locked, _is_unfit, _join, _join_live, _join_one, _join_waiting,
+    _judge_failing, _judge_redrive, _judge_told, _judged, _keep_apart, _keep_gate_until, _keep_places, _keep_turns,
+    _key_filter, _known_no_more, _lane_rules, _lanes_to_sweep, _lanes_with_dead, _lanes_with_letters, _last_sent_by,
+    _late_success_warnings, _lately_run, _latest_letters, _lease_out, _left_of, _lenders, _lent_key, _let_rest,
+    _letter_warnings, _letters, _letters_in, _lift_causes, _lift_lanes, _line_ahead, _live_matching, _lock_for_upgrade,
+    _lock_note, _lock_recovery, _lock_redrive, _lock_tasks_of_key, _longest_grace, _many, _many_at_once, _marked,
+    _matched_by_queue, _max_out, _may_borrow_key, _may_follow_key, _may_halt, _may_see_run, _missing_privileges,
+    _move_redrive, _move_where, _needs_a_person, _needs_canary, _needs_rows, _never_worked, _new_gate, _new_incident,
+    _new_redrive, _new_task, _newest, _newest_code_version, _newest_matching, _newest_of_few, _newest_of_fingerprint,
+    _newest_of_queue, _newest_read, _news, _next_attempt, _next_attempts, _next_dead, _next_turn_at, _not_before,
+    _note_first_checkpoint, _note_news, _note_redriven, _note_repeats, _note_spared, _numbered_key, _observe, _observed,
+    _oldest_selected, _opened_if_proven, _origin_has, _overlapping, _overlaps, _parked, _parse_tasks, _pass_dead,
+    _passes, _patch_warnings, _pause_for_drain, _pinned_type, _prepare_lanes, _probe, _probe_causes, _purge_audited,
+    _put_back, _ran_again, _read_action, _read_inbox, _read_selection, _read_tasks, _recall_unwanted, _recover_queue,
+    _recovering_incidents, _recovers, _recovery_is_paused, _redrive, _redrive_counts, _redrive_groups, _redrive_one,
+    _redrive_run, _redrive_warnings, _redrive_where, _refuse, _refuse_recover, _regroup, _released_options,
+    _renew_places, _repeat, _report, _report_each, _reported_class, _reports_refusal, _requested_before,
+    _requested_redrive, _reschedule, _restore_one, _resumed, _retain, _retire_empty, _retire_gate, _retry_now,
+    _retry_options, _retry_selection, _retrying_again, _return_key, _revert, _reverted_since, _review_causes,
+    _review_deaths, _revoke_from_public, _round, _run_in_the_way, _run_pressure, _scheduled_ahead, _search_task,
+    _searched_keys, _seems_unserved, _select_ids, _selected_by_queue, _selection, _send, _send_about_cause,
+    _send_canary, _send_heads, _send_next, _send_spread, _serve_each, _serve_lane, _serve_turns, _serves_redrive,
+    _set_event_targets, _set_lock_timeout, _setback, _setting_rules, _settings_carrying, _settled, _share_key, _sieves,
+    _skips_of_redrive, _slow_start_allows, _source_warnings, _start_heads, _start_recovery_run, _starts_slowly,
+    _store_redrive, _store_selection, _store_stacks, _succeed, _summary, _suspect, _sweep_loose_stacks, _sweep_stacks,
+    _take, _take_after, _take_heads, _take_mutex, _take_of_lane, _take_probes, _take_turn, _take_turns, _tallies,
+    _tally, _task_ahead, _tasks_carrying, _tasks_of_key, _tell_cause, _tell_end, _tell_ongoing, _tell_recovery,
+    _term_edge, _term_pattern, _ticket, _totals, _traces, _try_key, _try_turn, _turn, _typed_members, _unpark,
+    _vanished_attempt, _wait_after, _waiting_in, _waiting_lanes, _waits, _wake_others, _weigh_evidence, _whole_failure,
+    _wind_up, _with_fact, _with_released_guard, _with_task_ids, _withdrawals, _word_edge
   }'::text[]
 $$;
 
@@ -2538,6 +2584,8 @@ $$;
 
 -- Marks: keys that rdq adds to the detail of an attempt, because they change how the task's attempts are counted.
 --
+--   rdq_begun      true: the handler may have done a part of its work, although it was released or could not connect.
+--                  That ends a task which runs once (_once_verdict).
 --   rdq_busy       true: the failure was busy (busy.sql)
 --   rdq_progress   true: the attempt saved a new checkpoint, and the counts of the budget restart with it.
 --                  "snoozes": only the count of snoozes restarts (engine/progress.sql).
@@ -2547,7 +2595,7 @@ $$;
 -- Returns the keys of the marks.
 create or replace function rdq._mark_keys() returns text[]
 language sql immutable parallel safe
-return '{rdq_busy, rdq_progress}'::text[];
+return '{rdq_begun, rdq_busy, rdq_progress}'::text[];
 
 -- Returns a detail with one more key. A detail that is no object moves under the key "detail".
 create or replace function rdq._with_mark(detail jsonb, key text, mark jsonb) returns jsonb
@@ -2566,6 +2614,11 @@ $$;
 create or replace function rdq._without_marks(detail jsonb) returns jsonb
 language sql immutable parallel safe
 return case when jsonb_typeof(detail) = 'object' and detail ?| rdq._mark_keys() then detail - rdq._mark_keys() else detail end;
+
+-- Tells whether an attempt with this detail has the mark rdq_begun; never null.
+create or replace function rdq._had_begun(detail jsonb) returns boolean
+language sql immutable parallel safe
+return (detail -> 'rdq_begun' = 'true') is true;
 
 -- Tells whether an attempt with this detail was busy; never null.
 create or replace function rdq._was_busy(detail jsonb) returns boolean
@@ -2643,7 +2696,7 @@ begin
   return case when octet_length(content) <= 16384 and not rdq._is_too_deep(detail) then detail
     else jsonb_strip_nulls(jsonb_build_object(
       'cut by rdq', rdq._clip_message(content), 'rdq_cause', rdq._clip_type(detail ->> 'rdq_cause'),
-      'rdq_busy', nullif(rdq._was_busy(detail), false),
+      'rdq_begun', nullif(rdq._had_begun(detail), false), 'rdq_busy', nullif(rdq._was_busy(detail), false),
       'rdq_progress', case when rdq._made_progress(detail) then detail -> 'rdq_progress' end
     )) end;
 end
@@ -2978,7 +3031,7 @@ $$;
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.41';
+return '0.2.42';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema, as a text. It is not the version of rdq. To compare schemas, call
@@ -5050,8 +5103,8 @@ begin
     or name in (
       -- Go's HTTP client says this if the server hangs up while the request is being written.
       'net.ErrClosed',
-      'httpx.ReadError', 'httpx.WriteError', 'io.EOF', 'io.ErrUnexpectedEOF', 'java.io.EOFException', 'psycopg.OperationalError',
-      'psycopg2.OperationalError'
+      'httpx.ReadError', 'httpx.WriteError', 'httpx2.ReadError', 'httpx2.WriteError', 'io.EOF', 'io.ErrUnexpectedEOF',
+      'java.io.EOFException', 'psycopg.OperationalError', 'psycopg2.OperationalError'
     )
     -- The errno names for these, such as ECONNRESET, and for a disk that is full or read-only.
     or own ~ '^E(CONN[A-Z]+|PIPE|TIMEDOUT|SOCKET|HOSTUNREACH|NETUNREACH|NOSPC|ROFS)$'
@@ -5177,7 +5230,7 @@ begin
   end loop;
   for place in 0 .. jsonb_array_length(rules) - 1 loop
     for depth in 0 .. last loop
-      if rdq._clip_type(chain -> depth ->> 'type') like rdq._like(rules -> place ->> 'match') then
+      if coalesce(rdq._clip_type(chain -> depth ->> 'type'), '') like rdq._like(rules -> place ->> 'match') then
         return rules -> place ->> 'class';
       end if;
     end loop;
@@ -5365,13 +5418,25 @@ return '{EXHAUSTED,PERMANENT,AMBIGUOUS,DEADLINE,VANISHED,UNROUTABLE,CANCELLED,BE
 create or replace function rdq._leaves_doubt(outcome text, error_class text, error_type text, detail jsonb)
 returns boolean
 language sql immutable parallel safe
-return outcome = 'LEASE_EXPIRED' or error_class = 'AMBIGUOUS' or error_type like 'http.%' and detail ? 'resent';
+return outcome = 'LEASE_EXPIRED' or error_class = 'AMBIGUOUS' or error_type like 'http.%' and detail ? 'resent'
+  or outcome = 'RELEASED' and rdq._had_begun(detail);
 
--- Tells whether only a person may repeat the work after a failure of this class. With ambiguous_attempts 1, the user
--- has said that work in doubt must not run again. That holds even if the attempt was an extra one, outside the budget.
-create or replace function rdq._forbids_repeat(error_class text, ambiguous_attempts integer) returns boolean
+-- Decides whether an attempt forbids rdq to start its task again, and returns the dead reason; otherwise null. It is
+-- the one rule for a task that runs once (_runs_once): only a person may repeat a call that may have had its effect.
+-- That holds outside the budget too, as for a submitted failure or an extra attempt.
+--
+--   an expired lease                                    VANISHED
+--   an AMBIGUOUS failure                                AMBIGUOUS
+--   a release after the handler had begun               AMBIGUOUS
+--   a failure to connect that nobody has classified     AMBIGUOUS, because the handler may have called others first
+--   any other TRANSIENT failure or release; a snooze    null
+create or replace function rdq._once_verdict(
+  runs_once boolean, outcome text, error_class text, error_type text, detail jsonb
+) returns text
 language sql immutable parallel safe
-return error_class = 'AMBIGUOUS' and ambiguous_attempts = 1;
+return case when runs_once and (rdq._leaves_doubt(outcome, error_class, error_type, detail) or rdq._had_begun(detail))
+  then case outcome when 'LEASE_EXPIRED' then 'VANISHED' else 'AMBIGUOUS' end
+end;
 
 -- Decides whether a task is dead after an attempt, and why; null means that it is retried at next_at. The counts
 -- include that attempt, and the first rule that applies wins. With max_attempts 5, ambiguous_attempts 2 and
@@ -6464,7 +6529,7 @@ as $$
     ('lane_on_dead',        'block|skip|park', '"block"',     null,    null,       true,      false),
     ('breaker',             'breaker',         'null',        null,    null,       true,      false),
     ('redact',              'paths',           '[]',          null,    null,       false,     false),
-    ('dedupe_while',        'live|waiting',    '"live"',      null,    null,       false,     false),
+    ('dedupe_while',        'live|waiting',    '"waiting"',   null,    null,       false,     false),
     ('recover',             'recover',         'null',        null,    null,       false,     false),
     ('on_dead',             'target',          'null',        null,    null,       false,     false),
     ('on_event',            'target',          'null',        null,    null,       false,     false)
@@ -6496,17 +6561,23 @@ create or replace function rdq._default_limit(key text) returns integer
 language sql immutable
 return (rdq._default_settings() -> key)::integer;
 
--- The defaults as a constant, for the view rdq.queue_settings. That view cannot call _default_settings(): PostgreSQL
+-- Returns what each setting is for a queue that has not stored it. That is its default, except for dedupe_while: every
+-- new queue stores "waiting", so one without a row was created by a release whose default was "live".
+create or replace function rdq._unstored_settings() returns jsonb
+language sql immutable
+return rdq._default_settings() || '{"dedupe_while": "live"}';
+
+-- The same as a constant, for the view rdq.queue_settings. That view cannot call _unstored_settings(): PostgreSQL
 -- checks the functions of a view against its reader, who may have been granted the view by hand.
 do $$
 begin
   execute format(
-    'create or replace view rdq._setting_defaults as select %L::jsonb as settings', rdq._default_settings()
+    'create or replace view rdq._setting_defaults as select %L::jsonb as settings', rdq._unstored_settings()
   );
 end
 $$;
 
-comment on view rdq._setting_defaults is 'One row, with the default of each setting of a queue.';
+comment on view rdq._setting_defaults is 'One row, with what each setting is for a queue that has not stored it.';
 
 -- Returns settings in the form in which they are stored, with the default in place of null. Refuses (RD002) unknown
 -- settings and invalid values.
@@ -6698,7 +6769,7 @@ declare
   empty_row constant rdq.queue := jsonb_populate_record(null::rdq.queue, '{}');
   column_names constant text[] := array(select jsonb_object_keys(to_jsonb(empty_row)));
 begin
-  return (rdq._default_settings() - column_names)
+  return (rdq._unstored_settings() - column_names)
     || coalesce((select jsonb_object_agg(s.setting, s.target) from rdq.event_target s where s.queue = name), '{}')
     || coalesce((
       select jsonb_object_agg(s.setting, s.value) from rdq.queue_setting s
@@ -6941,8 +7012,21 @@ return case
   else settings
 end;
 
--- Returns the policy by which recovery judges a task. Whoever allows a task or a handler one attempt does not want a
--- doubtful call repeated, so that counts as an ambiguous_attempts of 1. A queue's max_attempts says no such thing.
+-- Tells whether a task is allowed one attempt by a max_attempts of its own, or of its handler. A queue's does not count,
+-- because with recovery it only says that there are no retries in between.
+create or replace function rdq._has_one_attempt(policy rdq.queue, handler text, max_attempts integer) returns boolean
+language sql stable
+-- Inlined into its callers.
+return policy.max_attempts = 1 and (max_attempts is not null or rdq._given_policy(policy, handler) ? 'max_attempts');
+
+-- Tells whether a task runs once: rdq never by itself repeats a call of it that may have had its effect.
+-- _once_verdict() says which those are.
+create or replace function rdq._runs_once(policy rdq.queue, handler text, max_attempts integer) returns boolean
+language sql stable
+-- Inlined into its callers.
+return policy.ambiguous_attempts = 1 or rdq._has_one_attempt(policy, handler, max_attempts);
+
+-- Returns the policy by which recovery judges a task. Its ambiguous_attempts is 1 if the task runs once.
 create or replace function rdq._recovery_policy(
   settings rdq.queue, handler text, max_attempts integer, has_policies boolean
 ) returns rdq.queue
@@ -6951,10 +7035,8 @@ as $$
 declare
   policy rdq.queue := rdq._policy(settings, handler, max_attempts, has_policies);
 begin
-  if policy.max_attempts = 1 then
-    if max_attempts is not null or has_policies and rdq._given_policy(settings, handler) ? 'max_attempts' then
-      policy.ambiguous_attempts := 1;
-    end if;
+  if rdq._runs_once(policy, handler, max_attempts) then
+    policy.ambiguous_attempts := 1;
   end if;
   return policy;
 end
@@ -7132,7 +7214,8 @@ begin
       array['content_type is not valid', 'Give a media type of at most 240 characters, such as application/json.']
     when not rdq._is_usable_time(run_at) or not rdq._is_usable_time(task.give_up_at) then
       array['run_at or give_up_at is out of bounds', 'Give a time before the year 10000, or null.']
-    when run_at > task.give_up_at then
+    -- A failed call dies of its deadline instead. A guard's delay counts from the failure, and a refusal would lose it.
+    when run_at > task.give_up_at and error is null then
       array[format('run_at (%s) is later than give_up_at (%s)', run_at, task.give_up_at),
         'The task could never run. Correct one of the two.']
   end;
@@ -7442,7 +7525,8 @@ comment on function rdq.history(uuid, integer, integer) is
 `started_at` is null for a failure that the producer submitted with the task. `late_outcome` is what a worker
 reported after it had lost its claim. A failed attempt that recovery has added has the key `rdq_recovery` in its
 `detail`: `probe` or `run`. It uses up no budget. The key `rdq_busy` marks a failure in which a service was busy, and
-`rdq_progress` an attempt whose new checkpoint has restarted the counts.
+`rdq_progress` an attempt whose new checkpoint has restarted the counts. `rdq_begun` marks a release or a failure to
+connect before which the handler may have done a part of its work.
 
 To read a long history in pages: `before` leaves out the attempt with this number and all later ones, and `max_rows`
 keeps only the last of the others. Errors: RD002, RD003.';
@@ -7984,8 +8068,9 @@ $$;
 
 -- Fatal attempt: which attempt gives a dead letter its error and its fingerprint.
 --
--- That is its last failure or expired lease, with two exceptions. A task that dies of too many releases (UNROUTABLE)
--- shows the last of these. One that dies of snoozing shows its last snooze, whatever it had failed of before.
+-- That is its last failure or expired lease, with two exceptions. A task that dies of a release shows that: the last of
+-- too many (UNROUTABLE), or the one that interrupted a task which runs once (AMBIGUOUS). One that dies of snoozing
+-- shows its last snooze, whatever it had failed of before.
 
 -- Returns the attempt of a task that dies for a reason; no row if it has none. Give the dead_at of a letter that exists
 -- already, because the extra attempts of recovery since then have left it as it was.
@@ -8008,7 +8093,8 @@ as $$
       select a.* from rdq.attempt a
       where a.task_id = _fatal_attempt.task_id
         and (before_life is null or a.life < before_life or a.finished_at < before_time)
-        and (rdq._is_result_or_snooze(a.outcome, a.error_type) or reason = 'UNROUTABLE')
+        and (rdq._is_result_or_snooze(a.outcome, a.error_type) or reason = 'UNROUTABLE'
+          or reason = 'AMBIGUOUS' and rdq._had_begun(a.detail))
         and (dead_at is null or a.extra is null or a.finished_at <= dead_at)
       order by a.attempt_no desc limit 1
     ) a
@@ -8044,7 +8130,7 @@ $$;
 -- Events: an event is a task. The transaction in which something happens submits one that describes it.
 --
 --   setting   kind            when
---   on_dead   dead            a task is buried
+--   on_dead   dead            a task is dead for good: dead_event.sql
 --   on_event  about causes    a tick decides: incidents/notify.sql
 --             redrive_halted  a bulk redrive halts
 --             breaker_opened  a closed breaker opens
@@ -8053,23 +8139,6 @@ $$;
 -- submits it later, and the doctor reports that.
 --
 -- An event task has the header rdq.event, which no producer can set. Its death is no event.
-
--- Submits the events of tasks that _bury() has just buried and counted.
-create or replace function rdq._tell_deaths(task_ids uuid[]) returns void
-language plpgsql
--- Runs with the settings of _bury().
-as $$
-begin
-  perform rdq._emit(s.hook, array_agg(rdq._death_event('dead', d.letter) order by i.place))
-  from unnest(task_ids) with ordinality as i (id, place)
-  cross join lateral (select d as letter from rdq.dead d where d.task_id = i.id limit 1) d
-  cross join lateral (
-    select s as hook from rdq.event_target s where s.queue = (d.letter).queue and s.setting = 'on_dead' and s.target is not null offset 0
-  ) s
-  where (select t.headers ? 'rdq.event' from rdq.task t where t.id = i.id) is not true
-  group by s.hook;
-end
-$$;
 
 -- Submits the event of a breaker that was closed, and has just opened.
 create or replace function rdq._tell_breaker(gate rdq.gate, reason text) returns void
@@ -8319,6 +8388,296 @@ return case jsonb_typeof(value) when 'object' then coalesce(
       and value ->> 'console_url' collate "C" ~ '^https?://[][A-Za-z0-9._:-]+(/[A-Za-z0-9._~%/-]*)?$'),
   false
 ) else false end;
+
+-- Dead events: the event of on_dead is final. Its handler may refund an order, so after it only a person runs the task.
+--
+-- The event of a letter that recovery may take is therefore held. A task's row in rdq.dead_event has a state:
+--
+--   HELD      the event waits for held_until. A cancel, an archive or a purge sends it sooner
+--   DORMANT   its time came after a delivery or a redrive. A revert of that redrive makes it HELD again
+--   SENT      recovery leaves the letter alone, whatever the settings become. An imported letter counts as SENT
+--   UNKNOWN   recovery has taken a letter without a row: one that died before on_dead was set, or before this table
+--             was there. Its event may have been sent, so it gets none in this life
+--
+-- A withdrawal or a superseding success deletes a HELD row, and each new death replaces the row. A row says nothing
+-- about a letter in another queue, to which a redrive has moved its task. Queues without on_dead have no rows.
+--
+-- Locks. Whoever sends an event has locked the letter's ticket, and so has recovery before it reads the state. So only
+-- one of them gets the letter. A row is written after its ticket was locked, except by a superseding success, which
+-- skips what is locked.
+
+-- Sends or holds the events of tasks that _bury() has just buried and counted.
+create or replace function rdq._tell_deaths(task_ids uuid[]) returns void
+language plpgsql
+-- Runs with the settings of _bury().
+as $$
+declare
+  letters rdq.dead[];
+  unheld rdq.dead[];
+begin
+  select array_agg(d.letter order by i.place) into letters
+  from unnest(task_ids) with ordinality as i (id, place)
+  cross join lateral (select d as letter from rdq.dead d where d.task_id = i.id limit 1) d
+  where (select t.headers ? 'rdq.event' from rdq.task t where t.id = i.id) is not true and (
+    select (e.state, e.queue, e.life) = ('UNKNOWN', (d.letter).queue, (d.letter).life)
+    from rdq.dead_event e
+    where e.task_id = i.id
+  ) is not true;
+  -- The row of an earlier death says nothing about this one, and a SENT one would keep recovery from it.
+  delete from rdq.dead_event e where e.task_id = any (array(select l.task_id from unnest(letters) l));
+  unheld := rdq._hold_dead_events(letters);
+  perform rdq._send_dead_events(unheld) where unheld <> '{}';
+end
+$$;
+
+-- Holds the events of those letters that recovery may take, for as long as it may. Returns the others, in their order.
+create or replace function rdq._hold_dead_events(letters rdq.dead[]) returns rdq.dead[]
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+declare
+  recovering record;
+  held uuid[] := '{}';
+begin
+  for recovering in
+    select l.queue, array_agg(l.task_id) as task_ids
+    from unnest(letters) l
+    group by l.queue
+    having exists (select from rdq._recover_setting(l.queue)) and (rdq._on_dead(l.queue)).target is not null
+  loop
+    with written as (
+      insert into rdq.dead_event (task_id, queue, life, state, dead_at, held_until, key_hash)
+      select d.task_id, d.queue, d.life, 'HELD', d.dead_at, r.until,
+        -- Nothing supersedes a letter that its strict lane waits for.
+        case when d.blocks is not true then
+          (select rdq._end_hash(rdq._key_hash(t.dedupe_key), t.handler) from rdq.task t where t.id = d.task_id)
+        end
+      from rdq._may_recover(recovering.queue, recovering.task_ids) r
+      cross join lateral (select d.* from rdq.dead d where d.task_id = r.task_id limit 1) d
+      on conflict on constraint dead_event_pkey do update set state = 'HELD', held_until = excluded.held_until
+      returning dead_event.task_id
+    )
+    select held || array_agg(w.task_id) into held from written w;
+  end loop;
+  return array(select l from unnest(letters) l where l.task_id not in (select unnest(held)));
+end
+$$;
+
+-- Submits the events of letters to the targets that their queues have now, and records that. Where on_dead was removed,
+-- it forgets them.
+create or replace function rdq._send_dead_events(letters rdq.dead[]) returns void
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+declare
+  batch record;
+begin
+  for batch in
+    select rdq._on_dead(l.queue) as hook, array_agg(l::rdq.dead) as letters, array_agg(l.task_id) as task_ids
+    from unnest(letters) l
+    group by l.queue
+  loop
+    if (batch.hook).target is null then
+      delete from rdq.dead_event e where e.task_id = any (batch.task_ids);
+    else
+      perform rdq._note_announced(batch.letters);
+      perform rdq._emit(batch.hook, array(select rdq._death_event('dead', l) from unnest(batch.letters) l));
+    end if;
+  end loop;
+end
+$$;
+
+-- Records that recovery must leave these letters alone, because their events were sent, or may have been.
+create or replace function rdq._note_announced(letters rdq.dead[]) returns void
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+begin
+  insert into rdq.dead_event (task_id, queue, life, state)
+  select l.task_id, l.queue, l.life, 'SENT' from unnest(letters) l
+  on conflict on constraint dead_event_pkey do update
+  set (queue, life, state, dead_at, held_until, key_hash) = (excluded.queue, excluded.life, 'SENT', null, null, null);
+end
+$$;
+
+-- Notes that recovery takes these letters, which the caller has locked. Under an old snapshot, the insert fails
+-- (40001) for a letter whose event was sent since.
+create or replace function rdq._note_taken(task_ids uuid[]) returns void
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+begin
+  insert into rdq.dead_event (task_id, queue, life, state)
+  select d.task_id, d.queue, d.life, 'UNKNOWN'
+  from rdq.dead d
+  where d.task_id = any (task_ids) and (rdq._on_dead(d.queue)).queue is not null
+  on conflict do nothing;
+end
+$$;
+
+-- Returns the setting on_dead of a queue. Its queue is null if it was never set, and its target also after its removal.
+create or replace function rdq._on_dead(queue text) returns rdq.event_target
+language plpgsql stable
+as $$
+begin
+  return (select s from rdq.event_target s where s.queue = _on_dead.queue collate "C" and s.setting = 'on_dead');
+end
+$$;
+
+-- Returns one row if the event of a task's letter in this queue is in this state.
+create or replace function rdq._dead_event(task_id uuid, queue text, state text) returns setof rdq.dead_event
+language sql stable
+-- Inlined. "is true" leaves the planner only the primary key.
+as $$
+  select e.*
+  from rdq.dead_event e
+  where e.task_id = _dead_event.task_id
+    and (e.queue = _dead_event.queue collate "C" and e.state = _dead_event.state collate "C") is true
+  limit 1
+$$;
+
+-- Sends the events that are held for any of these letters, archived or not, whose tickets the caller has locked.
+create or replace function rdq._send_held_events(task_ids uuid[]) returns void
+language plpgsql
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  held constant uuid[] := array(
+    select e.task_id from rdq.dead_event e where e.task_id = any (task_ids) and (e.state = 'HELD') is true for update
+  );
+begin
+  if held <> '{}' then
+    perform rdq._send_dead_events(array(
+      select l.letter
+      from (
+        select d from rdq.dead d where d.task_id = any (held)
+        union all
+        select jsonb_populate_record(null::rdq.dead, to_jsonb(a)) from rdq.archived a where a.task_id = any (held)
+      ) l (letter)
+      cross join lateral rdq._dead_event((l.letter).task_id, (l.letter).queue, 'HELD') e
+      order by e.dead_at, e.task_id
+    ));
+  end if;
+end
+$$;
+
+-- A tick's work: in each of these queues, sends up to `most` held events whose time has come. It waits for no lock.
+-- Returns zero if there may be more, and otherwise null.
+create or replace function rdq._send_due_events(most integer, queues text[]) returns interval
+language plpgsql
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  hook rdq.event_target;
+  due uuid[];
+  letters rdq.dead[];
+  again_in interval;
+begin
+  for hook in select s.* from rdq.event_target s where s.queue = any (queues) and s.setting = 'on_dead' loop
+    due := rdq._lock_due_events(hook.queue, most);
+    continue when due = '{}';
+    letters := array(select d from rdq.dead d where d.task_id = any (due) and (d.queue = hook.queue) is true);
+    update rdq.dead_event e set state = 'DORMANT' where e.task_id = any (due);
+    -- Recovery is asked again, because "within" may have been raised.
+    perform rdq._send_dead_events(rdq._hold_dead_events(letters));
+    if cardinality(due) = most then
+      again_in := '0';
+    end if;
+  end loop;
+  return again_in;
+end
+$$;
+
+-- Locks up to `most` of a queue's held events whose time has come, with their tickets or successes, and returns
+-- the ids. It passes over a task that runs or is out for an extra attempt: it is open whether that stays dead.
+create or replace function rdq._lock_due_events(queue text, most integer) returns uuid[]
+language plpgsql
+-- Runs with the settings of _send_due_events().
+as $$
+declare
+  name constant text collate "C" := queue;
+  moment constant timestamptz := clock_timestamp();
+  -- held_until is too late if "within" has been lowered since.
+  oldest constant timestamptz := moment - (select s.within from rdq._recover_setting(name) s);
+  -- Reads dead_event_by_end and dead_event_by_death.
+  due constant uuid[] := array(
+    select e.task_id
+    from (
+      select e.task_id from rdq.dead_event e where e.queue = name and e.state = 'HELD' and e.held_until <= moment
+      union all
+      select e.task_id from rdq.dead_event e
+      where e.queue = name and e.state = 'HELD' and e.dead_at < oldest and (e.held_until > moment) is true
+    ) e
+    where (select true from rdq.lease l where l.task_id = e.task_id) is null and not rdq._is_out(e.task_id)
+    limit most
+  );
+  locked uuid[];
+begin
+  if due = '{}' then
+    return due;
+  end if;
+  locked := array(select d.task_id from rdq.dead d where d.task_id = any (due) for update skip locked)
+    || array(select d.task_id from rdq.due d where d.task_id = any (due) for update skip locked)
+    || array(
+      select a.task_id from rdq.attempt a
+      where a.task_id = any (due) and (a.outcome = 'SUCCEEDED') is true for update skip locked
+    )
+    || array(select a.task_id from rdq.archived a where a.task_id = any (due) for update skip locked);
+  return array(
+    select e.task_id from rdq.dead_event e
+    where e.task_id = any (locked) and (e.state = 'HELD' and not rdq._is_out(e.task_id)) is true
+    for update skip locked
+  );
+end
+$$;
+
+-- Holds again the events of letters that a revert has put back. The caller has their tickets.
+create or replace function rdq._wake_dead_events(task_ids uuid[]) returns void
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+begin
+  update rdq.dead_event e set state = 'HELD' where e.task_id = any (task_ids) and (e.state = 'DORMANT') is true;
+end
+$$;
+
+-- Drops the held events of letters whose work a newer task has done. `ended` held the keys of tasks that have just
+-- succeeded or died.
+create or replace function rdq._drop_superseded_events(ended rdq.dedupe[]) returns void
+language plpgsql
+-- Runs with the settings of _end_keys(). Reads dead_event_by_key.
+as $$
+begin
+  delete from rdq.dead_event e
+  where e.ctid = any (array(
+    select older.place
+    from unnest(ended) k
+    cross join lateral (
+      select t.handler, t.created_at from rdq.task t
+      where t.id = k.task_id
+        and (select a.outcome from rdq.attempt a where a.task_id = t.id order by a.attempt_no desc limit 1)
+          = 'SUCCEEDED'
+      limit 1
+    ) newer
+    cross join lateral rdq._last_start(k.task_id, newer.created_at) s (at)
+    cross join lateral (
+      select o.ctid as place
+      from rdq.dead_event o
+      where o.key_hash = rdq._end_hash(k.key_hash, newer.handler) and o.state = 'HELD'
+        and (o.queue = k.queue and o.dead_at < s.at) is true
+        and (select t.created_at < newer.created_at from rdq.task t where t.id = o.task_id)
+      for update skip locked
+    ) older
+  ));
+end
+$$;
 
 -- Transaction: rdq runs in its caller's transaction, and so adapts to its timeout, isolation level and replication.
 
@@ -8673,6 +9032,7 @@ declare
   moment constant timestamptz := clock_timestamp();
   stored rdq._failure[] := array_fill(null::rdq._failure, array[cardinality(numbers)]);
   given record;
+  own jsonb;
   failure rdq._failure;
   last_queue text collate "C";
   last_number integer;
@@ -8708,11 +9068,15 @@ begin
         else rdq._store_stack(given.queue, stack, its_message)
       end;
     end if;
-    if are_submitted and failures[given.number] @> '{"class": "PERMANENT", "gave_up": {}}' then
-      given.error_class := rdq._class_for_recovery(failures[given.number] -> 'gave_up', given.queue);
+    own := failures[given.number];
+    if are_submitted and own @> '{"class": "PERMANENT", "gave_up": {}}' then
+      own := own -> 'gave_up';
+      given.error_class := rdq._class_for_recovery(own, given.queue);
     end if;
     given.detail := rdq._without_marks(given.detail);
-    if given.error_class = 'AMBIGUOUS' and failures[given.number] ? 'raised' then
+    if own -> 'has_begun' = 'true' or given.error_class = 'TRANSIENT' and rdq._is_only_unsent(own, given.queue) then
+      given.detail := rdq._with_mark(given.detail, 'rdq_begun', 'true');
+    elsif given.error_class = 'AMBIGUOUS' and failures[given.number] ? 'raised' then
       if rdq._is_busy_failure(failures[given.number], (rdq._queue(given.queue)).error_rules) then
         given.detail := rdq._with_mark(given.detail, 'rdq_busy', 'true');
       end if;
@@ -8769,15 +9133,32 @@ as $$
   where f.error_class = 'TRANSIENT' or f.error_class = 'AMBIGUOUS' and gave_up -> 'retried' = 'true'
 $$;
 
--- Tells whether the work of a submitted failure may have been done, and its handler's policy forbids a repeat.
-create or replace function rdq._awaits_a_person(error jsonb, queue text, handler text) returns boolean
+-- Tells whether a TRANSIENT failure has its class only because a connection was not made, and not from its handler, an
+-- HTTP answer or one of the queue's error_rules.
+create or replace function rdq._is_only_unsent(failure jsonb, queue text) returns boolean
+language plpgsql stable
+as $$
+declare
+  -- It takes what the rule for "unsent" would have decided.
+  catch_all constant jsonb := '{"match": "*", "class": "AMBIGUOUS"}';
+begin
+  if failure ->> 'class' is not null or not failure @> '{"chains": [[{"unsent": true}]]}' then
+    return false;
+  end if;
+  return rdq._classify_chains(failure -> 'chains', (rdq._queue(queue)).error_rules || catch_all) = 'AMBIGUOUS';
+end
+$$;
+
+-- Tells whether the work of a submitted failure may have been done, and its task runs once.
+create or replace function rdq._awaits_a_person(error jsonb, queue text, handler text, max_attempts integer)
+returns boolean
 language plpgsql stable
 as $$
 declare
   own constant jsonb := case when error @> '{"class": "PERMANENT", "gave_up": {}}' then error -> 'gave_up' else error end;
 begin
-  return (
-    select rdq._forbids_repeat(f.error_class, (rdq._handler_policy(queue, handler)).ambiguous_attempts)
+  return rdq._runs_once(rdq._handler_policy(queue, handler, max_attempts), handler, max_attempts) and (
+    select f.error_class = 'AMBIGUOUS' or f.error_class = 'TRANSIENT' and rdq._is_only_unsent(own, queue)
     from rdq._read_failure(own, queue) f
   );
 end
@@ -8968,19 +9349,25 @@ begin
         when this.is_snooze then
           rdq._snooze_verdict(rdq._counted_snoozes(ending.detail), ending.not_before, ending.give_up_at)
         -- _verdict() reads ambiguous only if this attempt counts as such, and vanished only if this lease has expired.
-        else rdq._verdict(
-          outcome => ending.outcome,
-          error_class => this.counted_class,
-          spent => this.spent,
-          max_attempts => (task.policy).max_attempts,
-          ambiguous => tally.ambiguous + (ending.started_at is not null)::integer,
-          ambiguous_attempts => (task.policy).ambiguous_attempts,
-          vanished => tally.vanished + 1,
-          -- A reclaim has marked the task as a mere suspect (suspect.sql). Another task may have crashed the worker, so
-          -- ignore vanish_limit; only max_attempts applies.
-          vanish_limit => case when ending.detail ? 'suspect' then no_limit else (task.policy).vanish_limit end,
-          next_at => retry.due_at,
-          give_up_at => ending.give_up_at
+        else coalesce(
+          rdq._verdict(
+            outcome => ending.outcome,
+            error_class => this.counted_class,
+            spent => this.spent,
+            max_attempts => (task.policy).max_attempts,
+            ambiguous => tally.ambiguous + (ending.started_at is not null)::integer,
+            ambiguous_attempts => (task.policy).ambiguous_attempts,
+            vanished => tally.vanished + 1,
+            -- A reclaim has marked the task as a mere suspect (suspect.sql). Another task may have crashed the worker,
+            -- so ignore vanish_limit; only max_attempts applies.
+            vanish_limit => case when ending.detail ? 'suspect' then no_limit else (task.policy).vanish_limit end,
+            next_at => retry.due_at,
+            give_up_at => ending.give_up_at
+          ),
+          rdq._once_verdict(
+            rdq._runs_once(task.policy, task.handler, task.max_attempts),
+            ending.outcome, this.error_class, ending.error_type, ending.detail
+          )
         )
       end as verdict
     from unnest(endings, stored_failures) ending  -- With the columns of both rdq._ending and rdq._failure.
@@ -8990,7 +9377,8 @@ begin
     ) queue on (queue.settings).queue is not null
     cross join lateral (
       select
-        rdq._policy(queue.settings, t.handler, t.max_attempts, queues.has_policies) as policy, t.lane, t.seq,
+        rdq._policy(queue.settings, t.handler, t.max_attempts, queues.has_policies) as policy,
+        t.handler, t.max_attempts, t.lane, t.seq,
         case when t.dedupe_key is not null then rdq._is_withdrawn(ending.task_id, ending.life) end as is_withdrawn
       from rdq.task t
       where t.id = ending.task_id
@@ -9365,7 +9753,7 @@ begin
     bool_or((
       select true
       from rdq.event_target hook
-      where hook.queue = alike.queue and hook.setting = 'on_dead' and hook.target is not null
+      where hook.queue = alike.queue and hook.setting = 'on_dead'
       limit 1
     )) as has_on_dead,
     exists (
@@ -9405,7 +9793,8 @@ begin
     perform rdq._wake_lanes(lane_queues, lane_ids);
   end if;
 
-  -- 6. Announce the deaths: as events if the queue has on_dead, and with NOTIFY rdq_dead if it has notify.
+  -- 6. Announce the deaths: with NOTIFY rdq_dead if the queue has notify, and as events if it has on_dead, which may
+  -- be held (dead_event.sql). A queue that has had on_dead may still have rows there, which these deaths outdate.
   -- Deaths that block nothing and hold no key may be a batch of cancelled calls, for which the first one stands.
   if blocks_nothing and keyed_ids is null and rdq._is_silent_cancelled_call(deaths[1]) then
     return;
@@ -9433,15 +9822,14 @@ end
 $$;
 
 -- Tells whether a death is that of a cancelled call, and needs no announcement. Such a call may have had its effect. So
--- it is announced if its ambiguous_attempts is 1, which leaves each such doubt to a person.
+-- it is announced if its handler runs once, which leaves each such doubt to a person.
 create or replace function rdq._is_silent_cancelled_call(death rdq.dead) returns boolean
 language plpgsql stable
 -- Runs with the settings of _bury().
 as $$
 begin
   if death.error_type = rdq._cancelled_call_type() then
-    return rdq._forbids_repeat('AMBIGUOUS', (rdq._handler_policy(death.queue, death.handler)).ambiguous_attempts)
-      is not true;
+    return not rdq._runs_once(rdq._handler_policy(death.queue, death.handler), death.handler, max_attempts => null);
   end if;
   return false;
 end
@@ -9539,6 +9927,9 @@ language plpgsql stable
 -- Runs with the settings of _conclude().
 as $$
 declare
+  once_verdict constant text := rdq._once_verdict(
+    settings.ambiguous_attempts = 1, attempt.outcome, attempt.error_class, attempt.error_type, attempt.detail
+  );
   in_a_row integer;
 begin
   if rdq._is_snooze(attempt.outcome, attempt.error_type) then
@@ -9546,20 +9937,16 @@ begin
     return case when not rdq._is_withdrawn(attempt.task_id, attempt.life) then
       rdq._snooze_verdict(rdq._counted_snoozes(attempt.detail), attempt.asked_until, attempt.life_deadline)
     end;
-  elsif rdq._forbids_repeat(attempt.error_class, settings.ambiguous_attempts) then
-    return 'AMBIGUOUS';
+  elsif once_verdict is not null then
+    return once_verdict;
   elsif attempt.error_class = 'PERMANENT' and not rdq._may_be_refusal(attempt, settings) then
     return 'PERMANENT';
   elsif letter.task_id is null then
     -- Its own attempts will show the rest, unless the next one would be a repeat that its policy forbids.
-    return case when attempt.outcome = 'LEASE_EXPIRED'
-      and (settings.vanish_limit = 1 or settings.max_attempts = 1 and settings.ambiguous_attempts = 1)
-    then 'VANISHED' end;
+    return case when attempt.outcome = 'LEASE_EXPIRED' and settings.vanish_limit = 1 then 'VANISHED' end;
   elsif attempt.outcome = 'LEASE_EXPIRED' then
     -- A small budget of its own says how often the task may fail, and not that fewer crashes prove it a poison task.
-    in_a_row := case settings.ambiguous_attempts when 1 then 1 else
-      least(settings.vanish_limit, greatest(settings.max_attempts, (rdq._queue(settings.queue)).max_attempts))
-    end;
+    in_a_row := least(settings.vanish_limit, greatest(settings.max_attempts, (rdq._queue(settings.queue)).max_attempts));
     -- An attempt that has made progress is the first of a new row.
     return case when not exists (
       select from rdq.attempt a
@@ -9705,7 +10092,7 @@ $$;
 create or replace function rdq._deadline(life integer, submitted timestamptz, last rdq.attempt) returns timestamptz
 language sql immutable
 -- Only the ticket has the deadline that a redrive has given, so the attempts of later lives repeat it. In the first life, they
--- repeat the "expires" of work that its producer gave up, which binds recovery and no redrive.
+-- repeat the "expires" of work that its producer gave up, which binds recovery, but no task that was redriven.
 return case when life = 0 then least(last.life_deadline, submitted) when last.life = life then last.life_deadline else submitted end;
 
 -- Puts back those of the tasks that wait for an extra attempt, and returns their ids. Skips locked tickets.
@@ -9772,6 +10159,9 @@ return exists (
 
 -- Dedupe: which live tasks of a queue hold a key. rdq's own work never competes for a key, and a submit never ends a task.
 --
+-- All tasks of a key exclude each other, and are withdrawn together. But one does the work of another only if it has the
+-- same handler, and was not submitted for a later time: see _can_stand_in().
+--
 -- An insert into a unique index cannot skip a lock. So a redrive decides by a plain read, and then writes a row that nobody else
 -- can want. A race may therefore leave a key with several holders, which claims keep apart (mutual_exclusion.sql). In rdq.dedupe, each has
 -- the 32 bytes of the key's hash, and then:
@@ -9781,7 +10171,7 @@ return exists (
 --   32 bytes   a submit under "waiting", for which 0.4.0 wrote 20 or none
 --
 -- A join leaves no trace, so a task may have been given new work at any time until it died. Its letter is therefore superseded
--- only by a newer task that started after that death. So the newest task of a key is never superseded.
+-- only by a newer task that started after that death. So the newest task of a key and handler is never superseded.
 
 -- Returns the hash of a dedupe key.
 create or replace function rdq._key_hash(dedupe_key text) returns bytea
@@ -9824,6 +10214,25 @@ as $$
   where d.queue = _holders.queue collate "C" and d.key_hash between _holders.key_hash and rdq._past(_holders.key_hash)
 $$;
 
+-- Tells whether a holder of a key can do the work of a task with this handler and start. A backoff or a snooze does
+-- not count as a later start, or an outage would end all deduplication. Returns a row if so.
+create or replace function rdq._can_stand_in(holder uuid, handler text, start_at timestamptz) returns setof boolean
+language sql stable
+-- Inlined. Reads task_pkey, and due_pkey only for a task that an operator may have brought forward.
+as $$
+  select true
+  from (select t.handler, t.run_at from rdq.task t where t.id = holder limit 1) t
+  where t.handler = _can_stand_in.handler collate "C" and case
+    when t.run_at > start_at then (select d.due_at > start_at from rdq.due d where d.task_id = holder) is not true
+    else true
+  end
+$$;
+
+-- Returns the key_end.key_hash of a task.
+create or replace function rdq._end_hash(key_hash bytea, handler text) returns bytea
+language sql stable
+return substr(key_hash, 1, 8) || substr(rdq._key_hash(handler), 1, 8);
+
 -- Makes stored tasks holders of their dedupe keys, beside any others.
 create or replace function rdq._give_keys(task_ids uuid[]) returns void
 language plpgsql
@@ -9865,10 +10274,11 @@ begin
   select array_agg(f.holder) into ended from freed f where (select true from rdq._recover_setting(f.queue));
   if ended is not null then
     insert into rdq.key_end (queue, at, key_hash, created_at)
-    select e.queue, s.at, substr(e.key_hash, 1, 8), t.created_at
+    select e.queue, s.at, rdq._end_hash(e.key_hash, t.handler), t.created_at
     from unnest(ended) e
-    cross join lateral (select t.created_at from rdq.task t where t.id = e.task_id limit 1) t
+    cross join lateral (select t.handler, t.created_at from rdq.task t where t.id = e.task_id limit 1) t
     cross join lateral rdq._last_start(e.task_id, t.created_at) s (at);
+    perform rdq._drop_superseded_events(ended);
   end if;
 end
 $$;
@@ -9913,7 +10323,8 @@ create or replace function rdq._may_supersede(dead_reason text) returns boolean
 language sql immutable
 return dead_reason not in ('CANCELLED', 'DEADLINE', 'UNROUTABLE', 'BEHIND');
 
--- Tells whether a newer task of the same key has started after the death of a letter, and has ended, in a queue that recovers.
+-- Tells whether a newer task of the same key and handler has started after the death of a letter, and has ended, in a
+-- queue that recovers.
 create or replace function rdq._is_superseded(task_id uuid) returns boolean
 language plpgsql stable
 -- Runs with the settings of its callers. Reads key_end_by_key.
@@ -9921,8 +10332,13 @@ as $$
 begin
   return exists (
     select
-    from (select t.id, t.queue, t.dedupe_key, t.created_at from rdq.task t where t.id = task_id limit 1) t
-    join rdq.key_end e on e.key_hash = substr(rdq._key_hash(t.dedupe_key), 1, 8) and e.created_at > t.created_at
+    from (
+      select t.id, t.queue, t.created_at, rdq._end_hash(rdq._key_hash(t.dedupe_key), t.handler) as hash
+      from rdq.task t
+      where t.id = task_id
+      limit 1
+    ) t
+    join rdq.key_end e on e.key_hash = any (array[t.hash, substr(t.hash, 1, 8)]) and e.created_at > t.created_at
     where (e.queue = t.queue and e.at > rdq._died_at(t.id)) is true
   );
 end
@@ -9945,19 +10361,23 @@ $$;
 
 -- Returns those tasks that must not become live, because a holder of their key, or an earlier one among them, does their work.
 -- A letter that its strict lane waits for is never among them: the holder may be waiting behind it.
-create or replace function rdq._duplicates(task_ids uuid[], to_queue text default null) returns uuid[]
+create or replace function rdq._duplicates(task_ids uuid[], to_queue text default null, to_handler text default null)
+returns uuid[]
 language plpgsql
 set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
 as $$
+declare
+  moment constant timestamptz := clock_timestamp();
 begin
   return array(
     select k.id
     from (
       select t.id, t.dedupe_key, t.queue, row_number() over line > 1 and t.is_withdrawn
-        or count(*) filter (where not t.misses_changes) over line > 0 as is_left_to_earlier
+        or min(t.start_at) filter (where not t.misses_changes) over line <= t.start_at as is_left_to_earlier
       from (
         select t.id, t.dedupe_key, q.queue, coalesce(t.seq, rdq._seq_at(t.created_at)) as seq,
+          coalesce(to_handler collate "C", t.handler) as handler, greatest(t.run_at, moment) as start_at,
           exists (select from rdq.withdrawal)
             and rdq._is_withdrawn(t.id, (select x.life from rdq.dead x where x.task_id = t.id)) as is_withdrawn,
           exists (select from rdq.saved_value) and rdq._misses_changes(t.id, q.queue) as misses_changes
@@ -9967,35 +10387,45 @@ begin
         offset 0
       ) t
       window line as (
-        partition by t.queue, t.dedupe_key
+        partition by t.queue, t.dedupe_key, t.handler
         -- A withdrawn letter does not do the work of its replacement.
         order by t.is_withdrawn, t.seq, t.id
         rows between unbounded preceding and 1 preceding
       )
     ) k
     where case when (select x.blocks and x.queue = k.queue from rdq.dead x where x.task_id = k.id) is not true then
-      k.is_left_to_earlier or rdq._is_left_to_holder(k.id, k.queue, rdq._key_hash(k.dedupe_key))
+      k.is_left_to_earlier
+        or rdq._stand_in_for(k.id, k.queue, rdq._key_hash(k.dedupe_key), to_handler) is not null
     end
   );
 end
 $$;
 
--- Tells whether a holder of a letter's key does its work. A newer one with a checkpoint counts too, because an older
--- payload must not undo it.
-create or replace function rdq._is_left_to_holder(letter_id uuid, queue text, key_hash bytea) returns boolean
+-- Returns a holder of a letter's key in this queue that does its work, or null. A newer one with a checkpoint counts
+-- too, because an older payload must not undo it.
+create or replace function rdq._stand_in_for(letter_id uuid, queue text, key_hash bytea, to_handler text default null)
+returns uuid
 language plpgsql stable
 set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
 as $$
+declare
+  letter record;
 begin
-  return exists (
-    select from rdq._holders(queue, key_hash) h
+  select coalesce(to_handler, t.handler) as handler, greatest(t.run_at, clock_timestamp()) as start_at, t.created_at
+  into letter
+  from rdq.task t
+  where t.id = letter_id;
+  return (
+    select h.task_id
+    from rdq._holders(queue, key_hash) h
+    cross join lateral rdq._can_stand_in(h.task_id, letter.handler, letter.start_at)
     where rdq._takes_work(h.task_id) and not rdq._is_withdrawn(h.task_id, (select d.life from rdq.due d where d.task_id = h.task_id))
       and case when exists (select from rdq.saved_value) and rdq._misses_changes(h.task_id, h.queue)
-        then (select t.created_at from rdq.task t where t.id = h.task_id)
-          > (select t.created_at from rdq.task t where t.id = letter_id)
+        then (select t.created_at from rdq.task t where t.id = h.task_id) > letter.created_at
         else true
       end
+    limit 1
   );
 end
 $$;
@@ -10071,6 +10501,9 @@ begin
   end if;
   if not is_bulk or exists (select from rdq.parked_deadline) then
     delete from rdq.parked_deadline p where p.task_id = any (task_ids);
+  end if;
+  if not is_bulk or exists (select from rdq.dead_event) then
+    delete from rdq.dead_event e where e.task_id = any (task_ids);
   end if;
   delete from rdq.edited e where e.task_id = any (task_ids);
   with gone as (delete from rdq.task t where t.id = any (task_ids) returning t.id, t.dedupe_key is not null as has_key)
@@ -10167,7 +10600,8 @@ begin
 end
 $$;
 
--- Join: a submit whose dedupe key is held returns the holder, and that task does the work of both.
+-- Join: a submit whose dedupe key is held returns the holder, and that task does the work of both. A holder that cannot
+-- do so, because it has another handler or starts too late, is passed over (dedupe.sql).
 --
 -- So the holder must not start before the joiner has committed, or it would miss what the joiner has written. The joiner
 -- locks the holder's ticket "for key share". Claims skip a locked ticket, and any number of joiners share the lock.
@@ -10193,41 +10627,56 @@ declare
   known constant uuid[] := case when is_serializable then rdq._probe_ids(tasks) end;
   only_waiting constant boolean := rdq._dedupes_waiting(array[tasks[1].queue]) <> '{}';
   keyed record;
+  moment constant timestamptz := clock_timestamp();
   holder uuid;
+  -- The latest task of this call that has joined or taken a key, and its holder. That may have no ticket yet.
   last_hash bytea;
+  last_handler text collate "C";
+  last_start_at timestamptz;
+  last_holder uuid;
 begin
   perform set_config('rdq.has_submitted_keys', 'on', true);  -- for _admit_batch()
   ids := array(select t.id from unnest(tasks) t);
   -- In the order of the hashes, so that two bulk submits with the same keys wait for each other and do not deadlock.
   for keyed in
     select
-      t.id, t.queue, h.key_hash, t.ordinality,
+      t.id, t.queue, h.key_hash, t.handler, greatest(t.run_at, moment) as start_at, t.ordinality,
       t.error is not null and (select f.error_class from rdq._read_failure(t.error, t.queue) f) = 'PERMANENT' as dies_at_once
     from unnest(errors, tasks) with ordinality as t (error)
     cross join lateral (select rdq._key_hash(t.dedupe_key) as key_hash) h
     where t.dedupe_key is not null
       and case when is_serializable then t.id <> all (known) else (select k.id from rdq.task k where k.id = t.id) is null end
       -- A join would drop the failure, and nobody would learn that the work may have been done.
-      and (t.error is null or not rdq._awaits_a_person(t.error, t.queue, t.handler))
+      and (t.error is null or not rdq._awaits_a_person(t.error, t.queue, t.handler, t.max_attempts))
       and t.error ->> 'type' is distinct from rdq._cancelled_call_type()
-    order by h.key_hash, t.ordinality
+    order by h.key_hash, t.handler, t.ordinality
   loop
-    -- A key that comes again has the same holder, which may have no ticket yet.
-    if holder is null or keyed.key_hash <> last_hash then
-      holder := rdq._join(keyed.queue, keyed.key_hash, case when not keyed.dies_at_once then keyed.id end, only_waiting);
-      if holder is null and not keyed.dies_at_once then
-        holder := keyed.id;
-        taken_keys := taken_keys || holder;
-      end if;
+    if keyed.key_hash = last_hash and keyed.handler = last_handler and keyed.start_at >= last_start_at then
+      ids[keyed.ordinality] := last_holder;
+      continue;
     end if;
+    holder := rdq._join_or_take(
+      keyed.queue, keyed.key_hash, keyed.handler, keyed.start_at,
+      taker => case when not keyed.dies_at_once then keyed.id end, only_waiting => only_waiting
+    );
+    if holder is null then
+      continue when keyed.dies_at_once;
+      holder := keyed.id;
+      taken_keys := taken_keys || holder;
+    end if;
+    ids[keyed.ordinality] := holder;
     last_hash := keyed.key_hash;
-    ids[keyed.ordinality] := coalesce(holder, keyed.id);
+    last_handler := keyed.handler;
+    last_start_at := keyed.start_at;
+    last_holder := holder;
   end loop;
 end
 $$;
 
 -- Joins a holder of a key, and returns its id. Otherwise makes taker a holder, unless that is null, and returns null.
-create or replace function rdq._join(queue text, key_hash bytea, taker uuid, only_waiting boolean) returns uuid
+create or replace function rdq._join_or_take(
+  queue text, key_hash bytea, handler text, start_at timestamptz, taker uuid, only_waiting boolean
+) returns uuid
 language plpgsql
 set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
@@ -10244,7 +10693,7 @@ begin
     if not rdq._is_serializable() or rdq._probe_key(queue, key_hash) or rdq._holder_with_suffix(key_hash) is not null then
       holders := array(select h.task_id from rdq._holders(queue, key_hash) h order by h.key_hash limit reach);
       if holders <> '{}' then
-        holder := rdq._join_one(holders, only_waiting);
+        holder := rdq._join_any(holders, handler, start_at, only_waiting);
         exit when holder is not null;
         if cardinality(holders) = reach then
           reach := 8 * reach;
@@ -10270,9 +10719,10 @@ end
 $$;
 
 -- Joins one of the holders of a key, and returns its id; null if none will do.
-create or replace function rdq._join_one(holders uuid[], only_waiting boolean) returns uuid
+create or replace function rdq._join_any(holders uuid[], handler text, start_at timestamptz, only_waiting boolean)
+returns uuid
 language plpgsql
--- Runs with the settings of _join().
+-- Runs with the settings of _join_or_take().
 as $$
 declare
   -- A savepoint takes a transaction number. Only an old snapshot, or the claim of another holder, makes a lock fail or wait.
@@ -10289,6 +10739,7 @@ begin
       else d.due_at is not null
     end as may_be_held, (select true from rdq._withdrawal_marks(h.id) limit 1) as may_be_withdrawn
     from unnest(holders) h (id)
+    cross join lateral rdq._can_stand_in(h.id, handler, start_at)
     left join lateral (select d as ticket, d.due_at, d.seq, d.give_up_at, d.life, d.xmax from rdq.due d where d.task_id = h.id limit 1) d on true
     where (d.give_up_at <= clock_timestamp()) is not true
     -- The one that starts first; but of several that are due, the last, so that the others can start.
@@ -10323,7 +10774,7 @@ $$;
 -- does so where one more call is harmless: under "waiting", and in a queue that recovers.
 create or replace function rdq._refuses_joins(holder uuid, only_waiting boolean) returns boolean
 language plpgsql stable
--- Runs with the settings of _join().
+-- Runs with the settings of _join_or_take().
 as $$
 begin
   -- A strict lane waits for its letter again after a revert, so a new task would get no further than work that has joined.
@@ -10342,7 +10793,7 @@ $$;
 -- because a whole attempt may pass between two.
 create or replace function rdq._hold_back(holder uuid, by_ticket boolean, in_savepoint boolean) returns boolean
 language plpgsql
--- Runs with the settings of _join().
+-- Runs with the settings of _join_or_take().
 as $$
 begin
   if in_savepoint then
@@ -10503,7 +10954,7 @@ $$;
 -- Returns a holder of a key, in any queue, that _probe_key() would miss.
 create or replace function rdq._holder_with_suffix(hash bytea) returns uuid
 language plpgsql stable
--- Runs with the settings of _join().
+-- Runs with the settings of _join_or_take().
 as $$
 begin
   -- Reads dedupe_with_suffix. Asking for task_id rules out a scan of the whole primary key, to which every submit writes.
@@ -10519,7 +10970,7 @@ $$;
 -- Submitted failure: a producer has tried the work itself, and submits the task together with the error.
 --
 -- The error becomes attempt 1. The task then waits for its first backoff, or is a dead letter at once. That attempt ran
--- outside rdq, so it does not count towards max_attempts.
+-- outside rdq, so it does not count towards max_attempts, unless the task or its handler is allowed only one.
 --
 --   ticket        a task's queue entry: a row in rdq.due while it waits, in rdq.dead once it is a dead letter
 --   life          how often the task has been redriven, so 0 here
@@ -10532,11 +10983,12 @@ $$;
 -- _conclude() does this job for the failures of workers. It reads each task and its history, which would make
 -- serializable submits abort each other. So all that is known of a task comes here in the arguments.
 
--- Records attempt 1 of new tasks of one queue, and writes their tickets. tickets, handlers and numbers have an element
--- for each task, whose error is errors[number]. taken_keys are the ids of the tasks that have just taken a dedupe key.
+-- Records attempt 1 of new tasks of one queue, and writes their tickets. The first four arrays have an element for
+-- each task, whose error is errors[number]. taken_keys are the ids of the tasks that have just taken a dedupe key.
 create or replace function rdq._fail_submitted(
   tickets rdq._ticket[],
   handlers text[],
+  own_max_attempts integer[],
   numbers integer[],
   errors jsonb[],
   taken_keys uuid[]
@@ -10562,7 +11014,9 @@ begin
   -- 2. Record the attempts, and decide for each task when it is retried, or why it is dead.
   with failed as materialized (
     select
-      item.*, rdq._jittered(rdq._backoff(1, own.policy), (own.policy).jitter) as backoff, (own.policy).ambiguous_attempts,
+      item.*, rdq._jittered(rdq._backoff(1, own.policy), (own.policy).jitter) as backoff,
+      rdq._runs_once(own.policy, item.handler, item.max_attempts) as runs_once,
+      rdq._has_one_attempt(own.policy, item.handler, item.max_attempts) as has_one_attempt,
       -- The earliest retry that the error asks for, as with Retry-After.
       case when rdq._may_wait(errors[item.number]) then
         rdq._asked_until(own.policy, errors[item.number], item.give_up_at, moment)
@@ -10570,9 +11024,10 @@ begin
       -- A producer whose own retries are over says PERMANENT, and puts the real error into gave_up. If recovery may
       -- repeat that work, step 1 has taken the class from there; only then do the two classes differ.
       case when errors[item.number] ->> 'class' <> item.error_class then errors[item.number] -> 'gave_up' end as gave_up
-    from unnest(numbers, handlers, tickets, failures) item (number, handler)
-    -- A task's own max_attempts changes none of the values that are read here.
-    cross join lateral (select rdq._policy(settings, item.handler, null, has_policies) as policy offset 0) own
+    from unnest(numbers, handlers, own_max_attempts, tickets, failures) item (number, handler, max_attempts)
+    cross join lateral (
+      select rdq._policy(settings, item.handler, item.max_attempts, has_policies) as policy offset 0
+    ) own
   ),
   recorded as (
     insert into rdq.attempt (
@@ -10590,7 +11045,9 @@ begin
         when failed.error_class = 'PERMANENT' then rdq._refusal_in(errors, failed.number)
         when rdq._is_classified(coalesce(failed.gave_up, errors[failed.number])) then false
       end as is_refusal,
-      rdq._zoned_time('error.gave_up.expires', failed.gave_up ->> 'expires') as life_deadline
+      rdq._zoned_time('error.gave_up.expires', case
+        when errors[failed.number] ->> 'class' = 'PERMANENT' then errors[failed.number] #>> '{gave_up,expires}'
+      end) as life_deadline
     from failed
   )
   select
@@ -10608,13 +11065,14 @@ begin
     select case
       when item.error_type = rdq._cancelled_call_type() then 'CANCELLED'
       when item.gave_up is not null then 'EXHAUSTED'
-      when rdq._forbids_repeat(item.error_class, item.ambiguous_attempts) then 'AMBIGUOUS'
-      -- No limit on attempts applies, so only a PERMANENT error or the deadline can end the task.
-      else rdq._verdict(
-        outcome => 'FAILED', error_class => item.error_class, next_at => item.next_at, give_up_at => item.give_up_at,
-        spent => 0, max_attempts => null,
-        ambiguous => 0, ambiguous_attempts => null,
-        vanished => 0, vanish_limit => null
+      else coalesce(
+        rdq._once_verdict(item.runs_once, 'FAILED', item.error_class, item.error_type, item.detail),
+        rdq._verdict(
+          outcome => 'FAILED', error_class => item.error_class, next_at => item.next_at, give_up_at => item.give_up_at,
+          spent => 1, max_attempts => case when item.has_one_attempt then 1 end,
+          ambiguous => 0, ambiguous_attempts => null,
+          vanished => 0, vanish_limit => null
+        )
       )
     end as dead_reason
   ) verdict;
@@ -10845,6 +11303,7 @@ declare
   tickets rdq._ticket[];
   failed_tickets rdq._ticket[];
   failed_handlers text[];
+  failed_max_attempts integer[];
   failed_error_numbers integer[];
 begin
   -- There is a second round only if an existing task goes away during the first.
@@ -10884,7 +11343,7 @@ begin
     ),
     new_task as (
       select
-        item.ordinality, item.handler, error_numbers[item.ordinality] as error_number,
+        item.ordinality, item.handler, item.max_attempts, error_numbers[item.ordinality] as error_number,
         rdq._new_ticket(
           task_id => item.id, queue => item.queue, due_at => greatest(run_ats[item.ordinality], moment), life => 0,
           give_up_at => item.give_up_at, lane_id => rdq._lane_id(item.queue, item.lane), seq => item.seq
@@ -10898,8 +11357,9 @@ begin
       array_agg(new_task.ticket) filter (where new_task.error_number is null),
       array_agg(new_task.ticket) filter (where new_task.error_number is not null),
       array_agg(new_task.handler) filter (where new_task.error_number is not null),
+      array_agg(new_task.max_attempts) filter (where new_task.error_number is not null),
       array_agg(new_task.error_number) filter (where new_task.error_number is not null)
-    into inserted_items, tickets, failed_tickets, failed_handlers, failed_error_numbers
+    into inserted_items, tickets, failed_tickets, failed_handlers, failed_max_attempts, failed_error_numbers
     from new_task;
 
     -- 3. Write the tickets. A task that comes with a failure waits for its backoff, or is a dead letter at once.
@@ -10908,7 +11368,8 @@ begin
     end if;
     if failed_tickets is not null then
       perform rdq._fail_submitted(
-        failed_tickets, failed_handlers, failed_error_numbers, errors, taken_keys => new_key_holders
+        failed_tickets, failed_handlers, failed_max_attempts, failed_error_numbers, errors,
+        taken_keys => new_key_holders
       );
     end if;
 
@@ -10980,14 +11441,7 @@ begin
     join unnest(inserted_items) inserted (ordinality) on inserted.ordinality = item.ordinality
   ));
 
-  -- 2. Release the keys of tasks that somebody has deleted by hand, or the next round would join them again.
-  perform rdq._free_keys(array(
-    select answer.id
-    from unnest(answer_ids) answer (id)
-    where (select task.id from rdq.task where task.id = answer.id) is null
-  ));
-
-  -- 3. Compare each task with the stored one, and see whether its answer still exists. One statement does both, so that
+  -- 2. Compare each task with the stored one, and see whether its answer still exists. One statement does both, so that
   -- a task that counts as known is the very one that was compared.
   for checked in
     select
@@ -11222,11 +11676,11 @@ comment on function rdq.hand_over(
 - `new`: this call has stored the task. Of concurrent calls with one id, or one new dedupe key where `dedupe_while` is
   `live`, exactly one is told so.
 - `known`: a task with this `task_id` was submitted before, and nothing has changed
-- `joined`: a live task has this `dedupe_key`; the id is that of this task, and nothing has changed
+- `joined`: a task with this `dedupe_key` and handler does the work; the id is that task''s, and nothing has changed
 - `running`: only if `error` has `"unless_running": true`, as that of a guard does. The handler is a callback, and a
   task of it with this `task_id`, payload or `dedupe_key` is running. The id is null, and nothing has changed. The
   caller may be the receiver of that very callback, so it must fail. A child process of a worker gives `"anywhere"` for
-  `true`, and then any handler counts.
+  `true`, and then any handler counts. The `dedupe_key` also counts for a guard that runs in the same handler.
 
 Errors: as for `rdq.submit`.';
 
@@ -11261,13 +11715,14 @@ A task may run more than once, so its handler must be idempotent.
 - `run_at`: the earliest start; a time in the past means now
 - `give_up_at`: the deadline; by default the queue''s `give_up_after`, counted from the earliest start
 - `max_attempts`: the budget of this task; by default the queue''s
-- `dedupe_key`: while a live task of the queue has the same key, its id is returned and nothing is submitted. If that
-  task waits, it starts only after your transaction. If it runs, and the queue''s `dedupe_while` is `waiting`, the
-  submit stores another task, which runs afterwards. A race with a cancel or a redrive may store one too
+- `dedupe_key`: if a task of the queue with the same key and handler waits, and was not submitted for a later time, its
+  id is returned and nothing is submitted. It starts only after your transaction. A task that runs is joined only if the
+  queue''s `dedupe_while` is `live`. Concurrent submits may each store a task, and these run one at a time
 - `handler_version`: the version of the handler that the task was made for
 - `error`: the failure that made you submit this work, as `{"type", "message", "stack", "class", "at", "detail",
-  "retry_after"}`. It becomes attempt 1 and does not use up the budget. But where `ambiguous_attempts` is 1, an
-  `AMBIGUOUS` failure makes a dead letter at once, which joins no task and takes no key. If its class is `PERMANENT`
+  "retry_after"}`. It becomes attempt 1, and does not use up the budget unless the task''s or its handler''s own
+  `max_attempts` is 1. If the task runs once, a failure that may have had its effect makes a dead letter at once, which
+  joins no task and takes no key. If its class is `PERMANENT`
   only because your own retries are over, add `"gave_up": {"type", "class", "retried", "expires"}`. In a queue with
   `recover`, the letter is then `EXHAUSTED` if that error is `TRANSIENT`, or `AMBIGUOUS` and `retried`, and recovery may
   send it until `expires`. The class `CANCELLED` keeps a call that its caller has cut off, as a `CANCELLED` dead letter
@@ -11393,27 +11848,32 @@ as $$
 $$;
 
 -- Tells whether a running task of the same handler has this id, this dedupe key, or this payload and any given lane.
--- Unless anywhere is true, only a handler that is a callback counts.
+-- Unless anywhere is true, only a handler that is a callback counts. The key also counts if the guard runs in that very
+-- handler, as its header tells: a worker does not know the key of its task.
 create or replace function rdq._is_work_running(work rdq._submission, anywhere boolean) returns boolean
 language plpgsql
 -- Runs with the settings of hand_over().
 as $$
+declare
+  compares_all constant boolean := anywhere or exists (
+    select from rdq.endpoint
+    where endpoint.queue = work.queue collate "C" and endpoint.handler = work.handler collate "C"
+  );
+  is_in_handler constant boolean :=
+    split_part(work.headers ->> 'rdq-handed-by', ' ', -1) = concat(work.queue, '/', work.handler) collate "C";
 begin
   -- Reads the leases of the queue from the low water on, and probes task_pkey for each. A wrong mark can hide only an
   -- expired lease, which a reclaim may end at any moment anyway.
-  return (
-    anywhere or exists (
-      select from rdq.endpoint
-      where endpoint.queue = work.queue collate "C" and endpoint.handler = work.handler collate "C"
-    )
-  ) and exists (
+  return (compares_all or is_in_handler and work.dedupe_key is not null) is true and exists (
     select
     from rdq.lease
     cross join lateral (select task.* from rdq.task where task.id = lease.task_id limit 1) running
     where lease.queue = work.queue collate "C" and running.handler = work.handler collate "C" and (
-      running.id = work.id
-      or running.dedupe_key = work.dedupe_key collate "C"
-      or (running.payload = work.payload and (work.lane is null or running.lane = work.lane collate "C"))
+      running.dedupe_key = work.dedupe_key collate "C"
+      or compares_all and (
+        running.id = work.id
+        or running.payload = work.payload and (work.lane is null or running.lane = work.lane collate "C")
+      )
     ) and lease.expires_at >= (select least(w.expires_from, rdq._now()) from rdq._low_water_marks(array[work.queue]) w)
   );
 end
@@ -12544,17 +13004,11 @@ create or replace function rdq._withdrawn_reason(task_id uuid, queue text, life 
 language plpgsql stable
 -- Runs with the settings of its callers.
 as $$
+declare
+  ban constant text := rdq._ban(task_id, life);
 begin
-  -- Under an ambiguous_attempts of 1, a person must find out whether the work was done. Alerts ignore CANCELLED.
-  return coalesce((
-    select coalesce(died_as, case a.outcome when 'LEASE_EXPIRED' then 'VANISHED' else 'AMBIGUOUS' end)
-    from rdq.attempt a
-    where (rdq._task_policy(_withdrawn_reason.task_id)).ambiguous_attempts = 1
-      and a.task_id = _withdrawn_reason.task_id and a.life = _withdrawn_reason.life
-      and rdq._leaves_doubt(a.outcome, a.error_class, a.error_type, a.detail)
-    order by a.attempt_no desc
-    limit 1
-  ), 'CANCELLED');
+  -- If the task runs once, a person must find out whether its work was done. Alerts ignore CANCELLED.
+  return case when ban is null then 'CANCELLED' else coalesce(died_as, ban) end;
 end
 $$;
 
@@ -12572,6 +13026,8 @@ begin
     select l.*, rdq._withdrawn_reason(l.task_id, l.queue, l.life, l.reason) as new_reason from unnest(letters) l
   loop
     perform rdq._close_withdrawal(letter.task_id, letter.life);
+    delete from rdq.dead_event e
+    where e.task_id = letter.task_id and (letter.new_reason = 'CANCELLED' and e.state in ('HELD', 'DORMANT')) is true;
     continue when letter.reason = letter.new_reason and letter.blocks is not true;
     update rdq.dead x
     set reason = letter.new_reason, blocks = case when x.lane_id is not null then false end,
@@ -12724,36 +13180,45 @@ declare
     where x.lane_id = _go_on_without.lane_id and x.blocks and rdq._waits_for_dead(rdq._queue(_go_on_without.queue))
     order by x.seq limit 1
   );
+  locked rdq.dead[];
   parked rdq._ticket[];
 begin
   -- Parked letters wait for their head to be sent, which will never happen now. So they wait again with the budgets that
-  -- they had, up to the first letter that has died for another reason. Reads dead_blocking.
+  -- they had, up to the first letter that has died for another reason, or whose event of on_dead was sent. Reads
+  -- dead_blocking.
   if head.reason = 'BEHIND' and head.seq > _go_on_without.seq then
+    locked := array(
+      select p
+      from rdq.dead p
+      where p.lane_id = head.lane_id and p.blocks and p.seq <= coalesce((
+        select o.seq - 1 from rdq.dead o
+        where o.lane_id = head.lane_id and o.blocks and o.reason <> 'BEHIND' order by o.seq limit 1
+      ), p.seq)
+      order by p.seq
+      for update
+    );
     with taken as (
       delete from rdq.dead x
       where x.task_id = any (array(
-        select p.task_id
-        from rdq.dead p
-        where p.lane_id = head.lane_id and p.blocks and p.seq <= coalesce((
-          select o.seq - 1 from rdq.dead o
-          where o.lane_id = head.lane_id and o.blocks and o.reason <> 'BEHIND' order by o.seq limit 1
-        ), p.seq)
-        order by p.seq
-        for update
+        select l.task_id
+        from unnest(locked) l
+        where (
+          l.seq >= (select min(o.seq) from unnest(locked) o, rdq._dead_event(o.task_id, o.queue, 'SENT'))
+        ) is not true
       ))
       returning x.*
     )
     select array_agg(rdq._new_ticket(
       x.task_id, x.queue, life => x.life, lane_id => x.lane_id, seq => x.seq,
-      -- A snooze or a Retry-After still holds.
-      due_at => greatest(clock_timestamp(), case when (a.last).life = x.life then (a.last).asked_until end),
+      -- Its run_at, a snooze or a Retry-After still holds.
+      due_at => greatest(clock_timestamp(), t.run_at, case when (a.last).life = x.life then (a.last).asked_until end),
       give_up_at => coalesce(
         (select k.give_up_at from rdq._kept_deadline(x.task_id, x.life) k), rdq._deadline(x.life, t.give_up_at, a.last)
       )
     ))
     into parked
     from taken x
-    cross join lateral (select t.give_up_at from rdq.task t where t.id = x.task_id limit 1) t
+    cross join lateral (select t.give_up_at, t.run_at from rdq.task t where t.id = x.task_id limit 1) t
     left join lateral (
       select a as last from rdq.attempt a where a.task_id = x.task_id order by a.attempt_no desc limit 1
     ) a on true;
@@ -13406,27 +13871,36 @@ $$;
 
 -- Fitness: whether the policy of a waiting task allows another attempt.
 --
--- _conclude() has allowed one, but the policy may have changed since. So a claim asks again, for each task that has a
--- history. The dedupe keys and rdq.why ask the same function what a claim will do.
+-- _conclude() has allowed one, but the policy may have changed since, as when an operator forbids repeats during an
+-- incident. So a claim asks again, for each task that has a history. The dedupe keys and rdq.why ask the same function
+-- what a claim will do.
 
--- Tells whether the policy of a handler forbids the next attempt of a task, which has an AMBIGUOUS failure in this life.
--- A guard can store such a failure, and recovery send its task, before any worker has declared that policy.
-create or replace function rdq._failed_before_its_policy(task_id uuid, life integer, given jsonb) returns boolean
+-- Returns the _once_verdict() of the last attempt that has one in a life of a task that runs once; otherwise null.
+create or replace function rdq._once_verdict_of_life(task_id uuid, life integer) returns text
 language plpgsql stable
 -- Runs with the settings of its callers.
 as $$
-declare
-  all_of_them constant integer := 2147483647;
 begin
-  if given -> 'ambiguous_attempts' = '1' or given -> 'max_attempts' = '1' and rdq._is_extra(task_id, life) then
-    return exists (
-      select from rdq._brief_history(task_id, last_no => all_of_them, max_results => all_of_them) a
-      where a.life = _failed_before_its_policy.life and a.error_class = 'AMBIGUOUS'
-    );
-  end if;
-  return false;
+  -- Reads attempt_pkey backwards.
+  return (
+    select v.verdict
+    from rdq.attempt a
+    cross join lateral rdq._once_verdict(true, a.outcome, a.error_class, a.error_type, a.detail) v (verdict)
+    where a.task_id = _once_verdict_of_life.task_id
+      and (a.life = _once_verdict_of_life.life and v.verdict is not null) is true
+    order by a.attempt_no desc
+    limit 1
+  );
 end
 $$;
+
+-- Returns the dead reason with which a stored task awaits a person, because it runs once and may have had its effect in
+-- this life; otherwise null.
+create or replace function rdq._ban(task_id uuid, life integer) returns text
+language sql stable
+return case when (rdq._task_policy(task_id, for_recovery => true)).ambiguous_attempts = 1
+  then rdq._once_verdict_of_life(task_id, life)
+end;
 
 -- Decides the reason for which a task that has spent so much must die instead of starting; null lets it start. The
 -- arguments between life and spent are those of _policy().
@@ -13439,14 +13913,10 @@ as $$
 declare
   policy constant rdq.queue := rdq._policy(settings, handler, max_attempts, has_policies);
 begin
-  if has_policies and 1 in (policy.ambiguous_attempts, policy.max_attempts) and rdq._failed_before_its_policy(
-    task_id, life, rdq._given_policy(settings, handler) - case when max_attempts > 1 then 'max_attempts' else '' end
-  ) then
-    return 'AMBIGUOUS';
-  elsif spent >= policy.max_attempts and not rdq._is_extra(task_id, life) then
-    return 'EXHAUSTED';
-  end if;
-  return null;
+  return coalesce(
+    case when rdq._runs_once(policy, handler, max_attempts) then rdq._once_verdict_of_life(task_id, life) end,
+    case when spent >= policy.max_attempts and not rdq._is_extra(task_id, life) then 'EXHAUSTED' end
+  );
 end
 $$;
 
@@ -14699,7 +15169,7 @@ as $$
 begin
   return exists (
     select from rdq._extra(task_id, life) x where (x.letter).task_id is not null and (x.letter).blocks is not true
-  ) and (rdq._is_left_to_holder(task_id, queue, key_hash) or rdq._is_superseded(task_id));
+  ) and (rdq._stand_in_for(task_id, queue, key_hash) is not null or rdq._is_superseded(task_id));
 end
 $$;
 
@@ -14729,7 +15199,7 @@ $$;
 --   nothing else ran on its worker, or
 --   twice in a row, nothing else there had vanished before. Once is not enough, because a new task may be a culprit too.
 --
--- A vanish_limit of 1 forbids every repeat, and no task outlasts its budget.
+-- A vanish_limit or ambiguous_attempts of 1 forbids every repeat, and no task outlasts its budget.
 --
 -- The findings are in the detail of the attempt, where people and the next claim read them. A worker is known by its name.
 -- Two claims under one name may each start a suspect; if these vanish, neither is blamed.
@@ -14767,7 +15237,7 @@ begin
     ) near
     cross join lateral rdq._spending(l.task_id, l.life, true, t.policy, near.restarts) h
     cross join lateral (select (t.policy).max_attempts - h.spent - 1) b (attempts_left)
-    where (t.policy).vanish_limit > 1 and b.attempts_left > 0
+    where (t.policy).vanish_limit > 1 and (t.policy).ambiguous_attempts > 1 and b.attempts_left > 0
       and (h.vanished + 2 >= (t.policy).vanish_limit or b.attempts_left = 1)
   ),
   crash as materialized (
@@ -15391,7 +15861,7 @@ begin
     where (w.queue = any (queues)) is true and not exists (select from rdq.upkeep_mark m where m.queue = w.queue)
   loop
     pages_before := rdq._upkeep_pages_read();
-    -- Reads due_by_deadline, attempt_by_success, dead_by_queue and claim_request_by_time from their lower ends.
+    -- Reads due_by_deadline, attempt_by_success, dead_to_retain and claim_request_by_time from their lower ends.
     select
       name, moment,
       least(moment, (
@@ -15401,7 +15871,10 @@ begin
         select a.finished_at from rdq.attempt a where a.queue = name and a.outcome = 'SUCCEEDED' order by 1 limit 1
       )),
       -- With "= any", dead_by_time does not have this order.
-      least(moment, (select d.dead_at from rdq.dead d where d.queue = any (array[name]) order by d.queue, 1 limit 1)),
+      least(moment, (
+        select d.dead_at from rdq.dead d
+        where d.queue = any (array[name]) and not coalesce(d.blocks, false) order by d.queue, 1 limit 1
+      )),
       least(moment, (select r.checked_at from rdq.claim_request r where r.queue = name order by 1 limit 1))
     into mark.queue, mark.looked_at, mark.deadlines_from, mark.successes_from, mark.deaths_from, mark.requests_from;
     if rdq._upkeep_pages_read() - pages_before >= worth_pages then
@@ -15729,7 +16202,8 @@ with either message, and all of them together 16 MiB.
 Without a `class`, `chains` may give the facts that decide it. It has an array for each error that came together, with
 the error and its causes, outermost first, each as `{"type", "class", "status", "unsent"}`. Beside an HTTP `status`,
 give the answer''s `headers`, as an object of texts, and its `body`. rdq reads from them how long to wait, with or
-without a `class`, and keeps them as the `detail`, unless you give one.
+without a `class`, and keeps them as the `detail`, unless you give one. `unsent` says that no connection was made. That
+is `TRANSIENT`, but it ends a task that runs once, whose handler may have called something else first.
 
 `hints` is an array of what the exceptions of libraries carry, each as `{"status", "headers"}` or `{"codes"}`. They
 change no class and are not stored. They decide how long to wait, and whether recovery takes the failure for an outage.
@@ -15749,15 +16223,16 @@ create or replace function rdq.release(
   task_ids uuid[],
   claim_tokens uuid[],
   reason text default null,
-  delay interval default '0'
+  delay interval default '0',
+  has_begun boolean default false
 ) returns setof uuid
 language sql security definer
 set search_path = pg_catalog, pg_temp
 as $$
-  select h.task_id from rdq.hand_back(task_ids, claim_tokens, reason, delay) h
+  select h.task_id from rdq.hand_back(task_ids, claim_tokens, reason, delay, has_begun) h
 $$;
 
-comment on function rdq.release(uuid[], uuid[], text, interval) is
+comment on function rdq.release(uuid[], uuid[], text, interval, boolean) is
 'Releases claimed tasks without a result. Call it, for example, if the worker stops or has no such handler. Returns the
 ids of the tasks that the caller still held.
 
@@ -15766,13 +16241,17 @@ The history shows the attempt as `RELEASED`. It does not use up the budget, unle
 beyond `max_releases`, it waits at least as long as after a failure. Without a delay, a task from `rdq.claim_ahead`
 returns to its place in the queue.
 
+Set `has_begun` if the handler had started, as when a shutdown interrupts it. A task that runs once then becomes an
+`AMBIGUOUS` dead letter. For any other task it changes nothing.
+
 Errors: RD002, RD007, 55P03.';
 
 create or replace function rdq.hand_back(
   task_ids uuid[],
   claim_tokens uuid[],
   reason text default null,
-  delay interval default '0'
+  delay interval default '0',
+  has_begun boolean default false
 ) returns table (task_id uuid, next_attempt_at timestamptz, dead_reason text)
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
@@ -15783,6 +16262,7 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
+  release constant jsonb := jsonb_build_object('message', rdq._clip_message(reason), 'has_begun', has_begun);
   leases rdq.lease[];
   endings rdq._ending[];
 begin
@@ -15803,8 +16283,7 @@ begin
   return query
   select lease.task_id, concluded.next_attempt_at, concluded.dead_reason
   from unnest(leases) with ordinality lease
-  left join rdq._conclude(endings, array[jsonb_build_object('message', rdq._clip_message(reason))]) concluded
-    on concluded.task_id = lease.task_id
+  left join rdq._conclude(endings, array[release]) concluded on concluded.task_id = lease.task_id
   order by lease.ordinality;
 
   -- 3. With a delay, a worker says that it cannot run the task, as when it lacks the handler. That counts towards
@@ -15827,9 +16306,10 @@ begin
 end
 $$;
 
-comment on function rdq.hand_back(uuid[], uuid[], text, interval) is
+comment on function rdq.hand_back(uuid[], uuid[], text, interval, boolean) is
 'Does an `rdq.release`, and says what has become of each task. Only those that the caller still held have a row. It has
-a `dead_reason` if the release has spent its budget, or if its deadline comes before its next attempt.
+a `dead_reason` if the release has spent its budget, if its deadline comes before its next attempt, or if it runs once
+and had begun.
 
 Errors: RD002, RD007, 55P03.';
 
@@ -17392,7 +17872,7 @@ declare
   last record;
 begin
   select t.created_at, t.run_at into task from rdq.task t where t.id = ticket.task_id;
-  if ticket.life = 0 and ticket.due_at <= task.run_at then
+  if ticket.due_at = task.run_at or ticket.life = 0 and ticket.due_at < task.run_at then
     return null;
   end if;
   select a.life, a.started_at, a.finished_at into last from rdq.attempt a where a.task_id = ticket.task_id order by a.attempt_no desc limit 1;
@@ -21382,6 +21862,53 @@ language sql immutable
 -- A cancelled task keeps the fingerprint, class and type of its last failure. So a filter on those would select it too.
 return case when filter ?| '{dead_reason,task_ids}' then filter else filter || '{"except_reason": "CANCELLED"}' end;
 
+-- Returns those of some tasks whose own deadline has passed at a moment, some perhaps twice. That is give_up_at, or the
+-- expiry that came with a submitted failure, such as the "expires" of Celery. A task that was submitted after its
+-- give_up_at is not among them: no option of a run sends it.
+create or replace function rdq._expired_among(task_ids uuid[], moment timestamptz) returns setof uuid
+language plpgsql stable
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  pages_per_lookup constant bigint := 4;
+  -- A table is read whole if it is smaller than what lookups in its primary key would read.
+  lookup_bytes constant bigint := pages_per_lookup * cardinality(task_ids) * current_setting('block_size')::integer;
+begin
+  if pg_relation_size('rdq.task') < lookup_bytes then
+    return query
+    select t.id
+    from rdq.task t
+    where t.give_up_at <= moment and t.give_up_at > coalesce(t.run_at, t.created_at)
+      and (t.id in (select unnest(task_ids))) is true;
+  else
+    return query
+    select t.id
+    from unnest(task_ids) g (id)
+    cross join lateral (select t.id, t.give_up_at, t.run_at, t.created_at from rdq.task t where t.id = g.id limit 1) t
+    where t.give_up_at <= moment and t.give_up_at > coalesce(t.run_at, t.created_at);
+  end if;
+  -- Only a submitted failure is a failed attempt without a start.
+  if pg_relation_size('rdq.attempt') < lookup_bytes then
+    return query
+    select a.task_id
+    from rdq.attempt a
+    where (a.attempt_no = 1 and a.outcome = 'FAILED' and a.started_at is null and a.life_deadline <= moment
+      and a.task_id in (select unnest(task_ids))) is true;
+  else
+    return query
+    select g.id
+    from unnest(task_ids) g (id)
+    where (
+      select a.outcome = 'FAILED' and a.started_at is null and a.life_deadline <= moment
+      from rdq.attempt a where a.task_id = g.id and a.attempt_no = 1
+    );
+  end if;
+end
+$$;
+
 -- Returns the matching dead letters that died first.
 create or replace function rdq._oldest_dead(filter jsonb, patterns text[], max_rows integer) returns setof uuid
 language plpgsql stable
@@ -21416,6 +21943,23 @@ begin
       hint = 'Give array(select task_id from ...). Unlike array_agg, that is empty and not null if nothing matches.';
   elsif task_ids = '{}' then
     raise notice 'task_ids is empty, so there is nothing to do';
+  end if;
+end
+$$;
+
+-- Refuses (RD002) a null in the filter of a run or an export, as from a subquery that found no row.
+create or replace function rdq._check_no_null(filter jsonb) returns void
+language plpgsql immutable
+as $$
+declare
+  key constant text := (
+    select min(f.key) from jsonb_each(case jsonb_typeof(filter) when 'object' then filter end) f where f.value = 'null'
+  );
+begin
+  if key is not null then
+    raise sqlstate 'RD002' using
+      message = format('filter.%s is null', left(key, 60)),
+      hint = 'A condition that is ignored would select more than was meant. If you mean any value, leave the key out.';
   end if;
 end
 $$;
@@ -22251,6 +22795,7 @@ declare
   bytes bigint := 0;
   listed integer := 0;
 begin
+  perform rdq._check_no_null(filter);
   if after is null and archived then
     select count(*) into matched from rdq._archived_matching(selection, patterns);
   elsif after is null then
@@ -22289,7 +22834,8 @@ $$;
 
 comment on function rdq.dlq_export(jsonb, text, boolean) is
 'Returns the envelopes of the dead letters that match a filter, newest first; with `archived`, those of the archived ones
-instead. The filter is that of `rdq.dlq_list`. A page ends after 1,000 envelopes or 4 MiB. Give the value of `page` in
+instead. The filter is that of `rdq.dlq_list`, but refuses a null.
+A page ends after 1,000 envelopes or 4 MiB. Give the value of `page` in
 its last row as `after`, until no row is returned. `is_whole` is false if something is hidden from you, so that
 `rdq.import_tasks` would refuse the envelope. On the first page, `matched` is the number of all matches.
 
@@ -22717,7 +23263,7 @@ begin
     letter.message := left(letter.message, 200);
     letter.code_version := rdq._clip(letter.code_version, 960);
     letter.blocks := case when letter.blocks then rdq._waits_for_dead(settings) else letter.blocks end;
-    if letter.dead_at < clock_timestamp() - settings.keep_dead then
+    if letter.dead_at < clock_timestamp() - settings.keep_dead and letter.blocks is not true then
       raise sqlstate 'RD004' using
         message = format('task %s died longer ago than keep_dead of queue "%s", so it would be deleted at once', id, settings.queue),
         hint = 'Raise keep_dead first, with rdq.alter_queue.';
@@ -22726,6 +23272,8 @@ begin
     else
       insert into rdq.archived select (letter).*;
     end if;
+    -- Where the letter comes from, its event was sent or will be, at the latest when it is purged there.
+    perform rdq._note_announced(array[rdq._letter(letter)]) where (rdq._on_dead(settings.queue)).queue is not null;
   end if;
 end
 $$;
@@ -27697,6 +28245,9 @@ begin
   -- doubt.
   if letter.reason = 'DEAD_LETTERED' then
     return false;
+  elsif letter.reason = 'AMBIGUOUS' and letter.error_class = 'TRANSIENT' then
+    -- It runs once, and has died of a failure to connect.
+    return true;
   end if;
   if letter.life > 0 then
     select h.first_no into first_no from rdq._life_counts(letter.task_id, letter.life, has_history => true) h;
@@ -28515,9 +29066,7 @@ begin
       rdq._hint_for_chat(first, judges_error => within is not null and not fact.blames_destination),
       case
         when within is null then case when kind = 'new_cause' and fact.blames_destination and not is_open
-          and not rdq._forbids_repeat(
-            fact.error_class, (rdq._task_policy(fact.task_id, for_recovery => true)).ambiguous_attempts
-          ) then
+          and rdq._ban(fact.task_id, fact.life) is null then
           E'\nSuch tasks stay dead until a redrive. With the queue setting `recover`, rdq sends them again when an outage ends.'
         end
         when rdq._recovery_is_stopped(first) then E'\nThe recovery of this cause is stopped, so its dead letters stay dead.'
@@ -28533,8 +29082,7 @@ begin
           from rdq.task t
           where t.id = fact.task_id and (select m.due_at from rdq.recovery_task m where m.task_id = t.id) is not null
         )
-        when fact.error_class = 'TRANSIENT' or fact.error_class = 'AMBIGUOUS'
-          and (rdq._task_policy(fact.task_id, for_recovery => true)).ambiguous_attempts > 1
+        when fact.error_class in ('TRANSIENT', 'AMBIGUOUS') and rdq._ban(fact.task_id, fact.life) is null
           then format(E'\nIf they die, rdq keeps trying for up to %s.', rdq._in_words(within))
       end
     ),
@@ -28737,6 +29285,9 @@ begin
         as followed,
       rdq._incident_is_paused(i) as is_paused,
       exists (select from rdq._incident_letters(i, 1) d where rdq._may_have_happened(d)) as is_in_doubt,
+      exists (
+        select from rdq._expired_among(array(select d.task_id from rdq._incident_letters(i, 1) d), clock_timestamp())
+      ) as has_expired,
       -- False for an incident whose end was announced before the newest incident of its destination began. It is only
       -- still open for a task that never succeeds, and its deliveries do not belong to this outage.
       (i.resolved_at between i.began_at and max(i.began_at) over (partition by i.destination)) is not true as is_current,
@@ -28748,6 +29299,7 @@ begin
     array_remove(array_agg(distinct left(i.lane, 200)), null) as lanes, count(distinct i.destination) as places,
     min(i.began_at) filter (where i.is_current) as since, array_agg(distinct i.handler) as handlers,
     max(greatest(i.reported_at, i.failed_again_at, i.healed_at)) as tried_at, bool_or(i.is_in_doubt) as is_in_doubt,
+    bool_or(i.has_expired) as has_expired,
     bool_and(i.is_paused) as are_all_paused, bool_or(i.is_paused and i.followed + i.waiting > 0) as has_paused,
     array_agg(distinct i.fingerprint) as fingerprints, bool_or(i.is_current and i.resolved_at > i.began_at) as is_partly_over,
     array_agg(distinct i.cause) filter (where i.dead + i.waiting > 0) as causes, sum(i.dead)::bigint as dead,
@@ -28834,6 +29386,9 @@ begin
       case when s.dead = 0 then ' They need no redrive. To send them sooner: `' else ' To send them: `' end
         || command || '`',
       case when command is not null and s.is_in_doubt then E'\nSome of their attempts may have taken effect.' end,
+      case when command is not null and s.has_expired then
+        E'\nIt leaves out those whose deadline has passed, unless you add `--expired`.'
+      end,
       E'\n' || rdq._with_noun(nullif(s.lost, 0), 'task', 'tasks')
         || format(' died of another error instead. See `rdq-runner causes --queue %s`', first.queue),
       E'\nStill dead there of another cause, which is recovering: ' || rdq._with_noun(nullif(beside, 0), 'task', 'tasks') || '.',
@@ -31299,7 +31854,7 @@ repeated. `letters` is an array of objects, and the other two arrays have an ele
   Recovery goes by what `rdq.origins` is told.
 - `may_differ`: true if the payload is only the consumer''s copy, which may lack fields. Recovery leaves it out, until `rdq.review_letters`
   is told otherwise.
-- `expires_at`: in seconds since 1970. Recovery does not send it later than that; a redrive does.
+- `expires_at`: in seconds since 1970. That is its deadline for recovery, and for a redrive by filter.
 - `failed_at`: in seconds since 1970; now if it is missing or in the future
 - `error`: `{"type", "message", "stack", "detail", "cause"}`. With `"class": "PERMANENT"`, it is never retried unasked.
 - `destination`: where it would be sent
@@ -32200,7 +32755,8 @@ return array(select v.verb from rdq._verbs() v);
 
 -- Applies the verb of a run to tasks that were selected in this state. Returns their ids grouped by fate: 'done',
 -- 'locked' by another transaction, 'changed' since they were selected, or the verb's reason to refuse, such as
--- 'key_held'. entry describes the row to write into the audit for each queue; null writes none.
+-- 'key_held'. Letters that were sent, but wait for their own run_at, have the fate 'scheduled'. entry describes the row
+-- to write into the audit for each queue; null writes none.
 create or replace function rdq._act(run rdq.run, state text, task_ids uuid[], entry jsonb default null)
 returns table (fate text, ids uuid[])
 language plpgsql
@@ -32216,6 +32772,7 @@ declare
   queues text[];
   refused uuid[];
   reasons text[];
+  staying record;
 begin
   perform rdq._analyze_flooded() where cardinality(task_ids) >= 100;
   -- If recovery has sent some of these letters for an extra attempt that has not started, put them back into rdq.dead,
@@ -32243,7 +32800,16 @@ begin
       perform rdq._recall(task_ids);
       select array_agg(h.task_id), array_agg(h.queue) into moved, queues from rdq._end_backoffs(run, task_ids) h;
     when run.verb = 'redrive' then
-      select r.* into moved, refused, reasons from rdq._send_letters(run, movable) r;
+      select coalesce(array_agg(s.task_id), '{}') as ids, array_agg(s.reason) as reasons into staying
+      from rdq._staying(run, state, movable) s;
+      movable := array(
+        select g.id from unnest(movable) with ordinality g (id, place)
+        where g.id not in (select unnest(staying.ids)) order by g.place
+      );
+      select r.moved, r.refused || staying.ids, r.reasons || staying.reasons into moved, refused, reasons
+      from rdq._send_letters(run, movable) r;
+      moved := case when 'scheduled' = any (reasons) then array(select unnest(moved) except select unnest(refused))
+        else moved end;
     when run.verb = 'cancel' then
       if run.run_id is not null then
         movable := array(select unnest(task_ids) except select rdq._redriven_since(task_ids, run.began_at));
@@ -32252,6 +32818,7 @@ begin
       from rdq._cancel_many(movable, case when 'running' <> all (run.states) then '{}' else movable end, cardinality(task_ids), run.reason) c;
     when run.verb = 'archive' then
       select array_agg(a.task_id), array_agg(a.queue) into moved, queues from rdq._archive(movable, run.began_at) a;
+      perform rdq._send_held_events(moved);
     when run.verb = 'restore' then
       select array_agg(a.task_id), array_agg(a.queue) into moved, queues from rdq._restore(task_ids) a;
     when run.verb = 'purge' then
@@ -32323,16 +32890,41 @@ begin
 end
 $$;
 
--- Redrives dead letters as a run says: at its pace, to its target and with its edit.
+-- Returns the letters that a redrive must not send although it has selected them, with the reason: 'expired', or
+-- 'checkpoint' if that does not fit the task and the caller has not said what becomes of it.
+create or replace function rdq._staying(run rdq.run, state text, task_ids uuid[])
+returns table (task_id uuid, reason text)
+language plpgsql stable
+-- Runs with the planner settings of _act().
+as $$
+begin
+  -- The caller has not named the parked letters that follow a head.
+  if rdq._leaves_expired(run) or state = 'parked' and not run.filter ? 'expired' then
+    return query select rdq._expired_among(task_ids, greatest(run.next_due_at, clock_timestamp())), 'expired';
+  end if;
+  if state <> 'parked' and run.clear_checkpoint is null and exists (select from rdq.saved_value) then
+    return query
+    select g.id, 'checkpoint'
+    from unnest(task_ids) g (id)
+    cross join lateral (select s.problem from rdq._saved_values(g.id) s where s.kind = 'checkpoint' limit 1) s
+    where rdq._outdates_checkpoints(run) or s.problem is not null;
+  end if;
+end
+$$;
+
+-- Redrives dead letters as a run says: at its pace, to its target and with its edit. refused and reasons have those
+-- that stay dead, and as 'scheduled' the moved ones that wait for their own run_at.
 create or replace function rdq._send_letters(run rdq.run, task_ids uuid[], out moved uuid[], out refused uuid[], out reasons text[])
 language plpgsql
 as $$
 declare
   start_at constant timestamptz := greatest(run.next_due_at, clock_timestamp());
+  paced_until constant timestamptz := start_at + coalesce(rdq._periods(cardinality(task_ids), run.per_second), '0');
+  soon constant interval := '1 second';
 begin
   select
-    array_agg(r.task_id) filter (where r.skipped is null), array_agg(r.task_id) filter (where r.skipped is not null),
-    array_agg(r.skipped) filter (where r.skipped is not null)
+    array_agg(r.task_id) filter (where r.skipped is null), array_agg(r.task_id) filter (where w.reason is not null),
+    array_agg(w.reason) filter (where w.reason is not null)
   into moved, refused, reasons
   from rdq._redrive_letters(
     task_ids,
@@ -32342,7 +32934,11 @@ begin
     died_until => run.began_at, redrive_id => run.run_id, to_queue => run.to_queue, to_handler => run.to_handler,
     to_handler_version => run.to_handler_version, out_of_order => run.out_of_order,
     overrules_until => rdq._overrules_until(run)
-  ) r;
+  ) r
+  cross join lateral (
+    select case when r.due_at > greatest(paced_until, clock_timestamp()) + soon then 'scheduled' else r.skipped end
+    offset 0
+  ) w (reason);
   perform rdq._apply_edits(run, moved) where run.edit is not null and moved is not null;
   perform rdq._clear_checkpoints(run, moved) where run.clear_checkpoint;
 end
@@ -32662,7 +33258,7 @@ $$;
 create or replace function rdq._criteria(run rdq.run) returns jsonb
 language sql stable
 return rdq._until(
-  case when run.verb = 'redrive' and not run.is_listed then rdq._redrivable(run.filter) else run.filter end,
+  case when run.verb = 'redrive' and not run.is_listed then rdq._redrivable(run.filter) else run.filter end - 'expired',
   run.began_at + interval '1 microsecond'
 );
 
@@ -32720,18 +33316,26 @@ $$;
 
 -- Returns the tickets of the dead letters that a run selects, as rows of rdq.archived; archived_at is null unless a
 -- letter is archived. Letters that recovery has sent for an extra attempt are included, although they are not in
--- rdq.dead.
+-- rdq.dead. Those that the run has left out as expired are not.
 create or replace function rdq._letters_of(run rdq.run, criteria jsonb, task_ids uuid[]) returns setof rdq.archived
 language sql stable
 -- The planner inlines this function into the calling query.
 as $$
-  select d.*, null::timestamptz from rdq._dead_matching(criteria, run.queues) d where 'dead' = any (run.states) and task_ids is null
-  union all
-  select a.* from rdq._archived_matching(criteria, run.queues) a where 'archived' = any (run.states) and task_ids is null
-  union all
-  select a.* from rdq._letters_among(task_ids, run.states) a where task_ids is not null and rdq._matches(rdq._letter(a), criteria, run.queues) is true
-  union all
-  select d.*, null from rdq._letters_out(task_ids) d where 'dead' = any (run.states) and rdq._matches(d, criteria, run.queues) is true
+  select l.*
+  from (
+    select d.*, null::timestamptz from rdq._dead_matching(criteria, run.queues) d
+    where 'dead' = any (run.states) and task_ids is null
+    union all
+    select a.* from rdq._archived_matching(criteria, run.queues) a
+    where 'archived' = any (run.states) and task_ids is null
+    union all
+    select a.* from rdq._letters_among(task_ids, run.states) a
+    where task_ids is not null and rdq._matches(rdq._letter(a), criteria, run.queues) is true
+    union all
+    select d.*, null from rdq._letters_out(task_ids) d
+    where 'dead' = any (run.states) and rdq._matches(d, criteria, run.queues) is true
+  ) l
+  where (run.left_out ? 'expired') is not true or l.task_id not in (select e.task_id from rdq._expired_letters(run) e)
 $$;
 
 -- Looks up tasks by id in rdq.dead if states has 'dead', and in rdq.archived if it has 'archived'. Returns their
@@ -32803,7 +33407,7 @@ begin
     left join lateral (
       select a from rdq._causing_attempt(k.task_id, k.life, counts_release) a where k.has_history
     ) f (failure) on true
-    cross join lateral (select t.handler, t.created_at from rdq.task t where t.id = k.task_id limit 1) t
+    cross join lateral (select t.handler, t.created_at, t.run_at from rdq.task t where t.id = k.task_id limit 1) t
     cross join lateral (
       select
         case when k.runs then 'running' when (f.failure).task_id is null then 'waiting' else 'retrying' end as state,
@@ -32811,6 +33415,8 @@ begin
     ) s
     where k.queue = any (queues) and (lane_ids is null or k.lane_id = any (lane_ids)) and s.state = any (run.states)
       and (k.has_history or 'waiting' = any (run.states))
+      -- A redrive ends a backoff, but not the wait for a task's own run_at.
+      and (run.verb = 'redrive' and t.run_at > run.began_at) is not true
       and s.at >= coalesce(rdq._bound(criteria, 'since'), '-infinity') and s.at < coalesce(rdq._bound(criteria, 'until'), 'infinity')
       and k.task_id not in (select o.task_id from rdq._letters_out(null) o)
       and rdq._matches(rdq._as_letter(k.task_id, k.queue, t.handler, k.life, k.lane_id, f.failure), conditions, null)
@@ -32897,6 +33503,103 @@ begin
 end
 $$;
 
+-- Expired: no redrive sends a letter whose deadline has passed, unless its caller names the letter by its id, or gives
+-- the option "expired". The deadline is the task's own (_expired_among()), and not one that a redrive has given.
+--
+-- _requested() counts such letters in run.left_out, and _letters_of() then leaves them out. A letter whose deadline
+-- passes later is skipped by the step that would send it. A run keeps the option as the key "expired" of run.filter.
+
+-- Tells whether a run leaves out the expired letters among those that it selects.
+create or replace function rdq._leaves_expired(run rdq.run) returns boolean
+language sql immutable
+return run.verb = 'redrive' and not run.is_listed and not run.filter ?| '{task_ids,expired}';
+
+-- Returns the letters that a run would select if their deadlines had not passed when it began. blocked is the id of the
+-- strict lane that waits for one.
+create or replace function rdq._expired_letters(run rdq.run) returns table (task_id uuid, queue text, blocked uuid)
+language plpgsql stable
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+declare
+  criteria constant jsonb := rdq._criteria(run);
+begin
+  run.left_out := '{}';
+  return query
+  with letter as materialized (
+    select d.task_id, d.queue, case when d.blocks then d.lane_id end from rdq._letters_of(run, criteria, null) d
+  )
+  select l.*
+  from letter l
+  where (l.task_id in (select rdq._expired_among(array(select o.task_id from letter o), run.began_at))) is true;
+end
+$$;
+
+-- Returns the warnings of a redrive's preview about expired letters: those that it leaves out, the parked ones that
+-- will not follow their heads, and the strict lanes that stay blocked by either.
+create or replace function rdq._expiry_warnings(run rdq.run, task_ids uuid[]) returns text[]
+language plpgsql stable
+-- Runs with the planner settings of _preview_run().
+as $$
+declare
+  most_named constant integer := 5;
+  criteria constant jsonb := rdq._criteria(run);
+  left_out constant bigint := run.left_out -> 'expired';
+  parking constant text[] := array(
+    select q.queue from rdq.queue q where rdq._waits_for_dead(q) and q.lane_on_dead = 'park'
+  );
+  parked bigint;
+  lanes uuid[];
+begin
+  if parking <> '{}' and rdq._takes_parked(run) and not run.filter ? 'expired' then
+    -- Reads the index dead_blocking.
+    with sent as materialized (
+      select d.task_id, d.lane_id from rdq._letters_of(run, criteria, task_ids) d
+      where d.blocks and d.queue = any (parking)
+    ),
+    follower as materialized (
+      select x.task_id, x.lane_id
+      from (select distinct s.lane_id from sent s) s
+      join rdq.dead x on x.lane_id = s.lane_id and x.blocks and x.reason = 'BEHIND'
+      except
+      select s.task_id, s.lane_id from sent s
+      except
+      select e.task_id, e.blocked from rdq._expired_letters(run) e where left_out > 0
+    )
+    select count(*), array_agg(distinct f.lane_id) into parked, lanes
+    from follower f
+    where (f.task_id in (select rdq._expired_among(array(select o.task_id from follower o), run.began_at))) is true;
+  end if;
+  lanes := array(
+    select unnest(lanes)
+    union
+    select e.blocked from rdq._expired_letters(run) e
+    where left_out > 0 and exists (select from rdq.queue q where rdq._waits_for_dead(q)) and e.blocked is not null
+    order by 1
+  );
+  return array(
+    select w.count || ' ' || format(rdq._inflected(w.words, w.count), (
+      select concat(
+        string_agg(format('"%s"', rdq._one_line(rdq._lane_name(l.id))), ', ' order by rdq._lane_name(l.id)),
+        case when cardinality(lanes) > most_named then ' and others' end
+      )
+      from unnest(lanes[:most_named]) l (id)
+    ))
+    from (
+      values
+        (left_out, '{is|are} left out, because {its deadline has|their deadlines have} passed: to send {it|them} '
+          'anyway, give the option expired, or {its id|their ids}'),
+        (parked, 'parked {letter|letters} will not follow, because {its deadline has|their deadlines have} passed: to '
+          'send {it|them} too, give the option expired'),
+        (cardinality(lanes), 'strict {lane stays|lanes stay} blocked until you send or skip {its|their} expired '
+          'letters: %s')
+    ) w (count, words)
+    where w.count > 0
+  );
+end
+$$;
+
 -- Redrive: puts one dead letter back into its queue, with max_attempts anew. Its id, settings and history stay.
 --
 -- The call either makes the task due, with its edits and a row in the audit, or changes nothing. The variant that takes
@@ -32929,19 +33632,23 @@ create or replace function rdq.redrive(
   expected_redrive_count integer default null,
   out_of_order boolean default false,
   patch jsonb default null,
-  if_life integer default null
+  if_life integer default null,
+  keep_checkpoint boolean default false,
+  clear_checkpoint boolean default false
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
 language sql security definer
 set search_path = pg_catalog, pg_temp
 as $$
   select * from rdq.redrive(
     task_id, convert_to(payload, 'UTF8'), run_at, give_up_at, reason, content_type, headers,
-    to_queue, to_handler, to_handler_version, expected_redrive_count, out_of_order, patch, if_life
+    to_queue, to_handler, to_handler_version, expected_redrive_count, out_of_order, patch, if_life,
+    keep_checkpoint, clear_checkpoint
   )
 $$;
 
 comment on function rdq.redrive(
-  uuid, text, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer
+  uuid, text, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer,
+  boolean, boolean
 ) is
 'Puts one dead letter, archived or not, back into its queue with a new budget. Its id and its history stay. It also
 takes a broker''s letter whose success was only presumed. Letters that are parked behind it follow, in a run of their
@@ -32949,11 +33656,12 @@ own. If you redrive one that this run has sent already, you only get its state. 
 the task or its times, because they may need that change too.
 
 - `payload`, `content_type`, `headers`: replace those of the task. What you leave out stays the same, so give the
-  content type too if the new payload has another one. The audit keeps the old and the new values. The header
-  `rdq_settings` stays unless you give another.
+  content type too if the new payload has another one. The audit keeps the old and the new values. rdq''s own
+  headers, such as `rdq-unset`, stay unless you name them; an empty value removes one.
 - `patch`: instead of `payload`, a JSON merge patch (RFC 7396): its members replace those of the payload, and null
   removes one. All else stays, also what is hidden from you. Neither may contain `"[rdq:redacted]"`.
-- `run_at`: the earliest start
+- `run_at`: the earliest start. By default it is the task''s own `run_at`, or now if that has passed. `now()` runs a
+  scheduled task at once. A later time becomes its own `run_at`, and its own deadline moves along.
 - `give_up_at`: the new deadline. By default the task gets as much time as it had at first. A task that was
   submitted after its own deadline needs this argument.
 - `to_queue`, `to_handler`, `to_handler_version`: send the task to another place, permanently. Only its admins may move
@@ -32961,12 +33669,12 @@ the task or its times, because they may need that change too.
 - `if_life`: the `redrive_count` that you have seen. The call is refused if somebody else has
   redriven the task since, even if it has died again. `expected_redrive_count` is its older synonym.
 - `out_of_order`: allows a redrive into a strict lane that has not waited for the task
+- `keep_checkpoint`, `clear_checkpoint`: the task goes on from its checkpoint, or starts over. If it has one, another
+  payload, handler or version needs one of these. So does a checkpoint that was saved during a reverted redrive.
 
-A checkpoint stays, so another payload, handler or version raises a notice if the task has one. To start over, clear it
-with `rdq.set_checkpoint` first.
-
-Errors: RD001, RD002, RD003, RD004 (the task is not dead, was redriven since you looked, or would run out of order),
-RD006, RD007, RD008 (a live task has its dedupe key, and no strict lane waits for the letter), RD010.';
+Errors: RD001, RD002, RD003, RD004 (the task is not dead, was redriven since you looked, would run out of order,
+or its checkpoint needs a decision), RD006, RD007,
+RD008 (a live task has its dedupe key, and no strict lane waits for the letter), RD010.';
 
 create or replace function rdq.redrive(
   task_id uuid,
@@ -32982,7 +33690,9 @@ create or replace function rdq.redrive(
   expected_redrive_count integer default null,
   out_of_order boolean default false,
   patch jsonb default null,
-  if_life integer default null
+  if_life integer default null,
+  keep_checkpoint boolean default false,
+  clear_checkpoint boolean default false
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
@@ -32993,6 +33703,7 @@ declare
   is_unchanged constant boolean := num_nonnulls(
     payload, run_at, give_up_at, content_type, headers, to_queue, to_handler, to_handler_version, patch
   ) = 0;
+  clears constant boolean := rdq._clears_checkpoint(keep_checkpoint, clear_checkpoint);
   is_lane_head boolean;
   moved record;
   edit record;
@@ -33013,7 +33724,7 @@ begin
   if not rdq._lock_for_redrive(task.id, if_life => coalesce(if_life, expected_redrive_count)) then
     -- Step 6 starts a run for the parked letters of a lane. A caller who redrives those letters one by one races with
     -- that run. If the run was first, return the task's state instead of an error.
-    return query select followed.* from rdq._followed_its_head(task) followed where is_unchanged;
+    return query select followed.* from rdq._followed_its_head(task) followed where is_unchanged and clears is not true;
     if not found then
       perform rdq._refuse_to_redrive(task.id);
     end if;
@@ -33025,7 +33736,10 @@ begin
   task := rdq._task(task.id, capability => 'operator');
   perform rdq._check_move(task.queue, to_queue collate "C");  -- Only admins may move redacted payloads.
   payload := coalesce(rdq._patched(task, patch), rdq._framed_like(original => task.payload, payload => payload));
-  perform rdq._check_redriven(task, to_queue, payload, content_type, headers, run_at, give_up_at);
+  headers := rdq._edited_headers(task.headers, headers);
+  perform rdq._check_redriven(
+    task, to_queue, payload, content_type, headers, coalesce(run_at, task.run_at), give_up_at
+  );
 
   -- 4. Move the ticket to rdq.due. First read dead.blocks, which says that a strict lane waits for this letter: the
   -- move deletes that row.
@@ -33043,15 +33757,17 @@ begin
 
   -- 5. Edit the task, and audit the old and new values. No worker sees the new ticket before the commit.
   edit := rdq._edit(task, payload, content_type, headers);
+  if clears then
+    perform rdq._clear_checkpoints(rdq._new_run('redrive', reason), array[task.id]);
+  elsif clears is null and rdq._has_checkpoint(task.id)
+    and (edit.before ?| '{payload,handler,handler_version}' or rdq._has_doubted_checkpoint(task.id))
+  then
+    perform rdq._refuse_checkpoint(format('task %s has a checkpoint', task.id));
+  end if;
+  perform rdq._reschedule(task, run_at, give_up_at) where run_at > clock_timestamp();
   perform rdq._audit(
     'redrive', queue => task.queue, task_id => task.id, reason => reason, before => edit.before, after => edit.after
   );
-  if edit.before ?| '{payload,handler,handler_version}' and rdq._has_checkpoint(task.id) then
-    raise notice using errcode = 'RD002',
-      message = 'the task has a checkpoint, which is kept: it goes on from there, and may skip work that this edit '
-        'adds or changes',
-      hint = 'To start over, call rdq.set_checkpoint(task_id, null) before rdq.redrive, in the same transaction.';
-  end if;
 
   -- 6. Start a run for the letters that are parked behind this one. If this redrive has changed the task or its times,
   -- they may need the same change, so they stay dead.
@@ -33063,7 +33779,8 @@ end
 $$;
 
 comment on function rdq.redrive(
-  uuid, bytea, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer
+  uuid, bytea, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer,
+  boolean, boolean
 ) is
 'Takes a new payload of bytes.';
 
@@ -33081,19 +33798,23 @@ create or replace function rdq.redrive(
   expected_redrive_count integer default null,
   out_of_order boolean default false,
   patch jsonb default null,
-  if_life integer default null
+  if_life integer default null,
+  keep_checkpoint boolean default false,
+  clear_checkpoint boolean default false
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
 language sql security definer
 set search_path = pg_catalog, pg_temp
 as $$
   select * from rdq.redrive(
     task_id, convert_to(payload::text, 'UTF8'), run_at, give_up_at, reason, content_type, headers,
-    to_queue, to_handler, to_handler_version, expected_redrive_count, out_of_order, patch, if_life
+    to_queue, to_handler, to_handler_version, expected_redrive_count, out_of_order, patch, if_life,
+    keep_checkpoint, clear_checkpoint
   )
 $$;
 
 comment on function rdq.redrive(
-  uuid, json, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer
+  uuid, json, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer,
+  boolean, boolean
 ) is
 'Takes a new JSON payload, which is stored exactly as it was written.';
 
@@ -33111,19 +33832,23 @@ create or replace function rdq.redrive(
   expected_redrive_count integer default null,
   out_of_order boolean default false,
   patch jsonb default null,
-  if_life integer default null
+  if_life integer default null,
+  keep_checkpoint boolean default false,
+  clear_checkpoint boolean default false
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
 language sql security definer
 set search_path = pg_catalog, pg_temp
 as $$
   select * from rdq.redrive(
     task_id, convert_to(payload::text, 'UTF8'), run_at, give_up_at, reason, content_type, headers,
-    to_queue, to_handler, to_handler_version, expected_redrive_count, out_of_order, patch, if_life
+    to_queue, to_handler, to_handler_version, expected_redrive_count, out_of_order, patch, if_life,
+    keep_checkpoint, clear_checkpoint
   )
 $$;
 
 comment on function rdq.redrive(
-  uuid, jsonb, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer
+  uuid, jsonb, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer,
+  boolean, boolean
 ) is
 'Takes a new JSON payload.';
 
@@ -33239,7 +33964,8 @@ $$;
 
 -- Moves dead letters to rdq.due.
 --
---   run_ats           the earliest start of each task; null means now
+--   run_ats           the earliest start of each task; null means now. No task starts before its own run_at, except at
+--                     a time that a person has given for it alone, without a run
 --   give_up_at        the new deadline of all; by default each task gets its span again
 --   died_until        when the tasks were chosen. One that died later was redriven by somebody else, and is left out
 --   redrive_id        the id of the run, if there is one
@@ -33251,8 +33977,8 @@ $$;
 --   no_span        it was submitted after its own deadline, and give_up_at is null
 --   withdrawn      it was withdrawn after overrules_until
 --   out_of_order   its strict lane has not stopped at it, so later tasks may have run; unless out_of_order is true
---   key_held       a task that can still run has its dedupe key, or an older letter gets it in this call. A letter that
---                  its strict lane waits for is moved all the same, because the holder may be waiting behind it
+--   key_held       a holder of its dedupe key, or an older letter in this call, does its work (dedupe.sql). A letter
+--                  that its strict lane waits for is moved all the same, because the holder may be waiting behind it
 create or replace function rdq._redrive_letters(
   task_ids uuid[],
   run_ats timestamptz[],
@@ -33307,9 +34033,9 @@ begin
       array_agg(letter.ctid) as ctids,
       array_agg(letter.task_id) as ids,
       array_agg(rdq._new_ticket(
-        task_id => letter.task_id, queue => letter.queue, due_at => letter.start_at, life => letter.life + 1,
+        task_id => letter.task_id, queue => letter.queue, due_at => start.at, life => letter.life + 1,
         give_up_at => coalesce(
-          _redrive_letters.give_up_at, case when submitted.span > interval '0' then letter.start_at + submitted.span end
+          _redrive_letters.give_up_at, case when submitted.span > interval '0' then start.at + submitted.span end
         ),
         lane_id => letter.lane_id, seq => letter.seq
       )) as next_tickets,
@@ -33319,18 +34045,25 @@ begin
     from (
       select
         dead.ctid, dead.task_id, dead.queue, dead.life, dead.lane_id, dead.seq,
-        greatest(run_ats[width_bucket(dead.task_id, task_ids)], moment) as start_at
+        run_ats[width_bucket(dead.task_id, task_ids)] as run_at
       from rdq.dead
       where dead.task_id = any (task_ids) and (died_until is null or dead.dead_at <= died_until)
       order by dead.task_id
       for update skip locked
     ) letter
     cross join lateral (
-      select rdq._span(task.give_up_at, task.run_at, task.created_at) as span, task.dedupe_key is not null as has_key
+      select
+        rdq._span(task.give_up_at, task.run_at, task.created_at) as span, task.dedupe_key is not null as has_key,
+        task.run_at
       from rdq.task
       where task.id = letter.task_id
       limit 1
     ) submitted
+    cross join lateral (
+      select greatest(moment, letter.run_at, case
+        when letter.run_at is null or _redrive_letters.redrive_id is not null then submitted.run_at
+      end) as at
+    ) start
   )
   select
     candidates.ctids, candidates.ids, candidates.next_tickets, candidates.ids_with_key, candidates.ids_without_span,
@@ -33371,7 +34104,8 @@ begin
     where (ticket.task_id in (select unnest(keyed_ids) except select unnest(without_span))) is true;
     misordered := array(select unnest(misordered) except select unnest(withdrawn));
     key_held := rdq._duplicates(
-      array(select unnest(keyed_ids) except select unnest(without_span || misordered || withdrawn)), to_queue
+      array(select unnest(keyed_ids) except select unnest(without_span || misordered || withdrawn)),
+      to_queue, to_handler
     );
     -- Where the redrive overrules a withdrawal, confine that withdrawal to the life that has ended. Otherwise it would
     -- cancel the task again in its new life.
@@ -33609,7 +34343,8 @@ $$;
 -- Cancel: ends a task that may still run. It becomes a dead letter with the reason CANCELLED, so nothing is lost.
 --
 -- A dead letter can be cancelled too, if recovery (the automatic redrive) may still send it. Its death is not counted
--- or announced a second time. Its dead_at becomes the time of the cancel, so a redrive that began earlier skips it.
+-- a second time, and its held event is sent. Its dead_at becomes the time of the cancel, so a redrive that began
+-- earlier skips it.
 
 create or replace function rdq.cancel(task_id uuid, reason text default null) returns void
 language plpgsql security definer
@@ -33670,6 +34405,7 @@ declare
   leases rdq.lease[] := '{}';
   tickets rdq.due[];
   locked rdq.dead[];
+  marked rdq.dead[];
 begin
   -- Locks the leases in the order of their ids, as _take_leases() does. Skips what is locked.
   select array_agg(l.task_id), array_agg(l.claim_token) into held, tokens
@@ -33698,24 +34434,26 @@ begin
     array[jsonb_build_object('message', rdq._clip_message(concat_ws(': ', 'cancelled by ' || rdq._actor(), reason)))], r.forced
   )
   -- out_ids are dead letters that recovery has sent for an extra attempt. They get no forced reason, so _conclude()
-  -- puts them back into rdq.dead as they were, and the last statement marks them as CANCELLED.
+  -- puts them back into rdq.dead as they were, and the update below marks them as CANCELLED.
   from unnest(leases) l, lateral (select case when l.task_id <> all (out_ids) then 'CANCELLED' end) r (forced)
   group by r.forced;
   if tickets is not null then
     perform rdq._bury(array(select rdq._new_death(d.task_id, d.queue, d.life, 'CANCELLED') from unnest(tickets) d));
   end if;
   locked := array(select d from rdq.dead d where d.task_id = any (pending) and (d.reason <> 'CANCELLED') is true for update skip locked);
-  return query
-  with marked as (
+  with changed as (
     update rdq.dead d set reason = 'CANCELLED', dead_at = moment
     where d.task_id = any (array(
       select c.task_id
       from (select l.queue, array_agg(l.task_id) as ids from unnest(locked) l group by 1) l, rdq._eligibility(l.queue, l.ids) c
       where c.verdict in ('now', 'later') or c.task_id = any (out_ids)
     ))
-    returning d.queue, d.task_id
+    returning d as letter
   )
-  select m.queue, m.task_id from marked m
+  select array_agg(c.letter) into marked from changed c;
+  perform rdq._send_held_events(array(select m.task_id from unnest(marked) m)) where marked is not null;
+  return query
+  select m.queue, m.task_id from unnest(marked) m
   union
   select l.queue, l.task_id from unnest(leases) l
   union all
@@ -33984,6 +34722,7 @@ begin
       from rdq.dead d
       where d.task_id = any (dead) and coalesce(d.blocks, false)
       having count(*) > 0;
+      perform rdq._send_held_events(dead);
     end if;
     return query
     delete from rdq.dead d where d.task_id = any (dead) returning d.task_id, d.queue, 'DEAD', d.reason;
@@ -34007,6 +34746,9 @@ $$;
 -- A bulk redrive checks at its start that all its tasks can be edited, but edits each only in the transaction that
 -- sends it. So if a wrong edit makes the redrive halt, the tasks that it has not sent are untouched. The audit keeps
 -- the old values of each edited task, and a revert reads them there.
+--
+-- A checkpoint was saved for one payload, handler and version. With others, to go on from it may skip work, and to
+-- start over repeats work. rdq cannot know which is right, so the caller must say it.
 
 -- Sets run.edit to 'patches' or 'payloads' if the caller has given one edit for each task. Refuses (RD002) several
 -- kinds of edit at once, and a list of edits that does not pair up with task_ids.
@@ -34160,10 +34902,62 @@ begin
 end
 $$;
 
--- Clears the checkpoints of the tasks that a run has just sent, in this transaction.
+-- Reads what a caller has said of checkpoints: true to clear them, false to keep them, and null for nothing. Refuses
+-- (RD002) both.
+create or replace function rdq._clears_checkpoint(keep boolean, clear boolean) returns boolean
+language plpgsql immutable
+as $$
+begin
+  if keep and clear then
+    raise sqlstate 'RD002' using
+      message = 'both keep_checkpoint and clear_checkpoint are given', hint = 'Give one of them.';
+  end if;
+  return case when clear then true when keep then false end;
+end
+$$;
+
+-- Tells whether a run gives its tasks another payload, handler or version than their checkpoints were saved for.
+create or replace function rdq._outdates_checkpoints(run rdq.run) returns boolean
+language sql immutable
+return num_nonnulls(run.patch, run.edit, run.to_handler, run.to_handler_version) > 0;
+
+-- Refuses (RD004) a run if one of its letters has a checkpoint.
+create or replace function rdq._check_checkpoints(run rdq.run, task_ids uuid[]) returns void
+language plpgsql stable
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+declare
+  criteria constant jsonb := rdq._criteria(run);
+begin
+  perform rdq._refuse_checkpoint(format(
+    rdq._inflected('%s of these tasks, such as %s, {has|have} a checkpoint', count(*)),
+    count(*), min(d.task_id::text collate "C")
+  ))
+  from rdq._letters_of(run, criteria, task_ids) d
+  cross join lateral rdq._saved_values(d.task_id) s
+  where exists (select from rdq.saved_value) and s.kind = 'checkpoint'
+  having count(*) > 0;
+end
+$$;
+
+-- Refuses (RD004) a redrive whose caller has yet to say what becomes of a checkpoint.
+create or replace function rdq._refuse_checkpoint(finding text) returns void
+language plpgsql
+as $$
+begin
+  raise sqlstate 'RD004' using
+    column = 'keep_checkpoint',
+    message = format('%s, which was saved for another payload, handler or version; nothing was changed', finding),
+    hint = 'Give keep_checkpoint to go on from it, which may skip new work, or clear_checkpoint to start over.';
+end
+$$;
+
+-- Clears the checkpoints of the tasks that a redrive has just sent, in this transaction.
 create or replace function rdq._clear_checkpoints(run rdq.run, task_ids uuid[]) returns void
 language plpgsql
--- Runs with the planner settings of _send_letters().
+-- Runs with the planner settings of its callers.
 as $$
 declare
   cleared uuid;
@@ -34202,7 +34996,7 @@ begin
   if greatest(run_at, clock_timestamp()) > give_up_at then
     raise sqlstate 'RD002' using
       message = format('give_up_at (%s) is before the first attempt', give_up_at),
-      hint = 'Give a deadline later than run_at and now, or null for as much time as the task had at first.';
+      hint = 'Give a deadline later than the task''s run_at and now, or null for as much time as it had at first.';
   end if;
   if position(convert_to(rdq._redaction_mark(), 'UTF8') in payload) > 0 then
     raise sqlstate 'RD002' using
@@ -34228,9 +35022,20 @@ begin
 end
 $$;
 
+-- Returns the headers of a task after an edit. rdq's own, whose names begin with "rdq-" or "rdq_", say how to read the
+-- payload: which fields were unset, or the DateStyle of a date. So they stay, unless the edit names one; an empty value
+-- removes it. What is no object is returned as it is, for _check_task() to refuse.
+create or replace function rdq._edited_headers(old jsonb, given jsonb) returns jsonb
+language sql immutable
+return case when jsonb_typeof(given) = 'object' then (
+  select coalesce(jsonb_object_agg(h.key, h.value), '{}')
+  from jsonb_each(coalesce(old, '{}') || given) h
+  where case when h.key collate "C" ~ '^rdq[-_]' then h.value <> '""' else given ? h.key end
+) else given end;
+
 -- Replaces the payload, content type or headers of a task whose ticket the caller has locked. "was" is the task before
 -- the redrive. Returns the old and the new values of what differs from it, for the audit. Only this function,
--- _reroute() and _restore_payload() change what a producer has submitted.
+-- _reroute(), _reschedule() and _restore_payload() change what a producer has submitted.
 create or replace function rdq._edit(was rdq.task, payload bytea, content_type text, headers jsonb, out before jsonb, out after jsonb)
 language plpgsql
 as $$
@@ -34247,10 +35052,7 @@ begin
     perform rdq._renew_idempotency_key(edited, payload);
     edited.payload := coalesce(payload, was.payload);
     edited.content_type := coalesce(content_type, was.content_type);
-    -- Keep the header rdq_settings unless the new headers have one. It holds session settings such as DateStyle,
-    -- without which a handler in SQL could read the same payload as another date (see handlers/input_settings.sql).
-    edited.headers := jsonb_strip_nulls(jsonb_build_object('rdq_settings', was.headers -> 'rdq_settings'))
-      || coalesce(headers, was.headers);
+    edited.headers := coalesce(headers, was.headers);
     update rdq.task t
     set payload = edited.payload,
       first_payload_hash = coalesce(t.first_payload_hash, sha256(nullif(t.payload, edited.payload))),
@@ -34266,6 +35068,24 @@ begin
     -- In a queue with redacted fields, a given payload always counts as changed. Otherwise the audit would show whether
     -- the caller has guessed a hidden value.
     or a.key = 'payload' and payload is not null and cardinality(rdq._hidden_paths(was.queue)) > 0;
+end
+$$;
+
+-- Makes a later start that a redrive has given the task's own run_at, so that the next redrive keeps it too. Its own
+-- deadline moves along, and so its span stays; a task without a span gets give_up_at.
+create or replace function rdq._reschedule(task rdq.task, run_at timestamptz, give_up_at timestamptz) returns void
+language plpgsql
+as $$
+declare
+  span constant interval := rdq._span(task.give_up_at, task.run_at, task.created_at);
+begin
+  update rdq.task t
+  set run_at = _reschedule.run_at,
+    give_up_at = case
+      when span > interval '0' then _reschedule.run_at + span
+      when span is not null then _reschedule.give_up_at
+    end
+  where t.id = task.id;
 end
 $$;
 
@@ -34404,6 +35224,7 @@ declare
   settings constant rdq.queue := rdq._queue(queue);
   has_policies constant boolean := rdq._has_policies(array[queue]);
   goes_back constant boolean := rdq._returns(queue);
+  has_on_dead constant boolean := (rdq._on_dead(queue)).queue is not null;
   -- The earliest failure that recovery still takes. For a broker's letters, the time at which recovery was switched on
   -- is rounded down, because RabbitMQ gives the time of a death only in whole seconds.
   oldest constant timestamptz := (
@@ -34415,7 +35236,7 @@ begin
   with task as materialized (
     select
       g.id, t.handler, rdq._lane_id(t.queue, t.lane) as lane_id, l.life, t.seq, x.letter, d.due_at, f.failure, o.own, x.is_out, t.noted,
-      t.policy,
+      t.policy, t.run_at,
       case when t.has_key then rdq._is_withdrawn(g.id, l.life) end as is_withdrawn,
       t.has_key and (settings.lane_order <> 'strict' or t.lane is null) and (x.letter).task_id is not null as may_be_stale,
       coalesce((x.letter).dead_at, (o.own).finished_at) as since,
@@ -34431,7 +35252,7 @@ begin
     from unnest(task_ids) g (id)
     left join lateral (
       select t.queue, t.handler, t.lane, t.seq, t.give_up_at, t.dedupe_key is not null as has_key, t.headers ->> 'rdq_recovery' as noted,
-        rdq._recovery_policy(settings, t.handler, t.max_attempts, has_policies) as policy
+        t.run_at, rdq._recovery_policy(settings, t.handler, t.max_attempts, has_policies) as policy
       from rdq.task t where t.id = g.id and t.queue = settings.queue limit 1
     ) t on true
     left join lateral (
@@ -34483,20 +35304,21 @@ begin
       case when latest.is_snooze and latest.extra is null and (t.letter).task_id is null then 'no_failure' end,
       rdq._recovery_exclusion(
         t.policy, t.letter, t.failure, is_recent => t.since >= oldest, is_late => t.give_up_at <= moment,
-        may_have_happened => (t.policy).ambiguous_attempts = 1 and exists (
-          select from rdq.attempt a
-          where a.task_id = t.id and a.life = t.life
-            and rdq._leaves_doubt(a.outcome, a.error_class, a.error_type, a.detail)
-        )
+        may_have_happened =>
+          (t.policy).ambiguous_attempts = 1 and rdq._once_verdict_of_life(t.id, t.life) is not null
       ),
       case
         when t.may_be_stale and rdq._is_superseded(t.id) then 'superseded'
+        when has_on_dead and (t.letter).task_id is not null
+          and (select true from rdq._dead_event(t.id, settings.queue, 'SENT')) then 'announced'
         when (t.letter).life > 0 and rdq._has_doubted_checkpoint(t.id) then 'checkpoint'
         -- The task is running, has been sent for an extra attempt, or is due within a second anyway.
         when t.is_out or (t.letter).task_id is null and (t.due_at > moment + interval '1 second') is not true
           then 'under_way'
         -- A Retry-After has not passed. The latest attempt may have asked for one even if it was a release or a snooze.
         when latest.asked_until > moment or (t.failure).asked_until > moment then 'retry_after'
+        -- So did a producer that submitted a failure with a run_at. A parked letter goes back, and waits in its lane.
+        when t.run_at > moment and (t.letter).reason is distinct from 'BEHIND' then 'retry_after'
         when t.id in (
           select w.id
           from rdq._runs_of_people(settings.queue) r
@@ -34582,6 +35404,7 @@ as $$
 declare
   taken constant uuid[] := array(select unnest(task_ids) except select unnest(rdq._duplicates(task_ids)));
 begin
+  perform rdq._note_taken(taken);
   delete from rdq.dead d where d.task_id = any (taken);
   perform rdq._give_keys(taken);
   return taken;
@@ -34864,9 +35687,7 @@ begin
   join rdq._left_out_phrases() w on w.code = coalesce(
     rdq._left_out(s.returns, (select t.headers ->> 'rdq_recovery' from rdq.task t where t.id = d.task_id), d, a),
     case when d.dead_at < greatest(date_trunc('second', q.since), statement_timestamp() - r.within) then 'old' end,
-    case when a.error_class = 'AMBIGUOUS' and (rdq._task_policy(d.task_id, for_recovery => true)).ambiguous_attempts = 1
-      then 'ambiguous'
-    end,
+    case when rdq._ban(d.task_id, d.life) is not null then 'ambiguous' end,
     (select 'expired' from rdq.attempt f where f.task_id = d.task_id and f.attempt_no = 1 and (f.life_deadline <= statement_timestamp()) is true)
   )
   where s.queue = _reasons_left_out.queue collate "C"
@@ -34882,7 +35703,7 @@ as $$
   values
     ('old', 'that failed before it was on, or too long ago'),
     ('permanent', 'whose error is PERMANENT'),
-    ('ambiguous', 'that may have had an effect, as ambiguous_attempts is 1'),
+    ('ambiguous', 'that may have had an effect, and must run only once'),
     ('ended', 'that expired or were terminated'),
     ('expired', 'that are past their expiry'),
     ('unaccounted', 'whose last trip rdq could not follow'),
@@ -35097,7 +35918,8 @@ as $$
       ('slow_start', 'boolean', '{redrive}'), ('per_second', 'number', '{redrive}'), ('spread', 'duration', '{redrive}'),
       ('patch', 'patch', '{redrive}'), ('to_queue', 'text', '{redrive}'), ('to_handler', 'text', '{redrive}'),
       ('to_handler_version', 'text', '{redrive}'), ('out_of_order', 'boolean', '{redrive}'),
-      ('clear_checkpoint', 'boolean', '{redrive}')
+      ('keep_checkpoint', 'boolean', '{redrive}'), ('clear_checkpoint', 'boolean', '{redrive}'),
+      ('expired', 'boolean', '{redrive}')
   ) o (name, kind, verbs)
 $$;
 
@@ -35158,11 +35980,10 @@ declare
   warning text;
 begin
   perform rdq._run((criteria ->> 'redrive_id')::uuid, 'viewer', 'redrive') where criteria ? 'redrive_id';
-  perform rdq._check_ids(task_ids) where task_ids is not null;
   if criteria = '{}' and task_ids is null then
     raise sqlstate 'RD002' using
       message = 'the filter is empty',
-      hint = 'Give at least one condition, such as the queue, or task_ids that are not null. since => ''-infinity'' matches everything.';
+      hint = 'Give at least one condition, such as the queue, or task_ids. since => ''-infinity'' matches everything.';
   elsif rdq._is_shortened(criteria ->> 'fingerprint') then
     raise sqlstate 'RD002' using
       message = format('fingerprint is shortened: %s', criteria ->> 'fingerprint'),
@@ -35199,7 +36020,16 @@ begin
   run.to_handler := options ->> 'to_handler';
   run.to_handler_version := options ->> 'to_handler_version';
   run.out_of_order := (options ->> 'out_of_order')::boolean is true;
-  run.clear_checkpoint := nullif((options ->> 'clear_checkpoint')::boolean, false);
+  run.clear_checkpoint := rdq._clears_checkpoint(
+    keep => (options ->> 'keep_checkpoint')::boolean, clear => (options ->> 'clear_checkpoint')::boolean
+  );
+  if (options ->> 'expired')::boolean then
+    run.filter := run.filter || '{"expired": true}';
+  elsif rdq._leaves_expired(run) then
+    run.left_out := (
+      select jsonb_strip_nulls(jsonb_build_object('expired', nullif(count(*), 0))) from rdq._expired_letters(run)
+    );
+  end if;
   run.edit := case when run.patch is not null then 'patch' end;
   perform rdq._check_rate((options ->> 'spread')::interval, run.per_second), rdq._check_target(run.to_queue, run.to_handler, run.to_handler_version);
   return case when (options ->> 'slow_start')::boolean is not false then rdq._with_slow_start(run) else run end;
@@ -35236,18 +36066,18 @@ begin
 end
 $$;
 
--- Refuses (RD002) a null in the filter of a run, as from a subquery that found no row.
-create or replace function rdq._check_no_null(filter jsonb) returns void
-language plpgsql immutable
+-- Reads the parameter task_ids of a run: returns null if the caller has left it out. Refuses (RD002) a null, as from an
+-- array_agg of no rows, which would leave the filter alone. So the parameter has a default that no query yields: an
+-- array whose subscripts begin at 0.
+create or replace function rdq._read_ids(task_ids uuid[]) returns uuid[]
+language plpgsql stable
 as $$
-declare
-  key constant text := (select min(f.key) from jsonb_each(case jsonb_typeof(filter) when 'object' then filter end) f where f.value = 'null');
 begin
-  if key is not null then
-    raise sqlstate 'RD002' using
-      message = format('filter.%s is null', left(key, 60)),
-      hint = 'A condition that is ignored would select more than was meant. If you mean any value, leave the key out.';
+  if task_ids = '[0:0]={ffffffff-ffff-ffff-ffff-ffffffffffff}' then
+    return null;
   end if;
+  perform rdq._check_ids(task_ids);
+  return task_ids;
 end
 $$;
 
@@ -35275,14 +36105,16 @@ return array(
   where c.left_out is null
 );
 
--- Sets run.matched and run.left_out from counts, which has the rows of _choose() as a JSON array.
+-- Sets run.matched and adds to run.left_out from counts, which has the rows of _choose() as a JSON array.
 create or replace function rdq._with_counts(run rdq.run, counts jsonb) returns rdq.run
 language plpgsql stable
 as $$
 declare
   queues constant text[] := rdq._selected_queues(counts);
 begin
-  select coalesce(sum(c.tasks) filter (where c.left_out is null), 0), coalesce(jsonb_object_agg(c.left_out, c.tasks) filter (where c.left_out is not null), '{}')
+  select
+    coalesce(sum(c.tasks) filter (where c.left_out is null), 0),
+    run.left_out || coalesce(jsonb_object_agg(c.left_out, c.tasks) filter (where c.left_out is not null), '{}')
   into run.matched, run.left_out
   from (select c.left_out, sum(c.tasks) as tasks from jsonb_to_recordset(counts) c (left_out text, tasks bigint) group by 1) c;
   -- If all listed tasks are in one queue, put it into the filter, so that everybody who may see that queue sees the
@@ -35310,6 +36142,7 @@ begin
     perform rdq._check_in_order(run, task_ids) where not (run.filter ? 'lane' and run.matched > 0);
     perform rdq._check_fit(run, task_ids) where run.to_queue is not null;
     perform rdq._check_editable(run, task_ids, edits) where run.edit is not null;
+    perform rdq._check_checkpoints(run, task_ids) where rdq._outdates_checkpoints(run) and run.clear_checkpoint is null;
   end if;
 end
 $$;
@@ -35511,8 +36344,11 @@ declare
   selection constant jsonb := rdq._criteria(run);
   uncaused constant jsonb := selection - '{cause,except_reason}'::text[];
   -- Deadlines and dedupe keys are in rdq.task, where a lookup reads four pages. So only one task in every "stride" is
-  -- looked up, chosen by the hash of its id, and the counts are multiplied by stride.
-  stride constant integer := greatest(ceil(run.matched / 10000.0), 1);
+  -- looked up, chosen by the hash of its id, and the counts are multiplied by stride. The expired letters count
+  -- towards the limit, since finding them has read rdq.task already.
+  stride constant integer := greatest(
+    ceil((run.matched + coalesce((run.left_out -> 'expired')::bigint, 0)) / 10000.0), 1
+  );
   about constant text := case when stride > 1 then 'about ' end;
   -- A shorter deadline gets a warning: even a healthy worker may take this long to poll again, or to have a free slot.
   short constant interval := '10 seconds';
@@ -35541,16 +36377,19 @@ begin
       select
         least(stride * count(*) filter (where t.give_up_at < clock_timestamp() and t.span > interval '0'), run.matched) as too_late,
         least(stride * count(*) filter (where t.span <= interval '0'), run.matched) as no_span,
+        least(stride * count(*) filter (where t.run_at > clock_timestamp()), run.matched) as scheduled,
         least(stride * count(*) filter (where t.span > interval '0' and t.span < short), run.matched) as short_span,
         least(stride * count(*) filter (
           where t.dedupe_key is not null and (d.blocks and d.queue = coalesce(run.to_queue, d.queue)) is not true
-            and rdq._is_left_to_holder(d.task_id, coalesce(run.to_queue, d.queue), rdq._key_hash(t.dedupe_key))
+            and rdq._stand_in_for(
+              d.task_id, coalesce(run.to_queue, d.queue), rdq._key_hash(t.dedupe_key), run.to_handler
+            ) is not null
         ), run.matched) as key_held,
         least(stride * count(*) filter (where t.withdrawn_at > rdq._overrules_until(run)), run.matched) as withdrawn,
         least(stride * count(*) filter (where t.withdrawn_at <= rdq._overrules_until(run)), run.matched) as overruled
       from sample d
       cross join lateral (
-        select t.give_up_at, t.dedupe_key, rdq._span(t.give_up_at, t.run_at, t.created_at) as span, case
+        select t.give_up_at, t.run_at, t.dedupe_key, rdq._span(t.give_up_at, t.run_at, t.created_at) as span, case
           when t.dedupe_key is not null and exists (select from rdq.withdrawal) then rdq._withdrawn_at(t.id, d.life)
         end as withdrawn_at
         from rdq.task t
@@ -35600,7 +36439,7 @@ begin
         ((run.left_out -> 'out_of_order')::bigint, null,
           '{is|are} left out, because {its|their} strict lane has gone on: to send {it|them} anyway, allow a redrive out of order'),
         (case when run.to_queue is null and rdq._takes_parked(run) then p.followed end, null,
-          '{has|have} parked letters behind {it|them}, which will all follow'),
+          '{has|have} parked letters behind {it|them}, which will follow'),
         (c.permanent, null,
           'failed as PERMANENT: {it|they} will die again unless the code, the service that it calls or the payload has changed'),
         (c.ambiguous, null, 'failed as AMBIGUOUS: {its|their} work may have been done already, and a redrive may do it again'),
@@ -35608,6 +36447,9 @@ begin
         (s.key_held, about, '{has|have} a dedupe key that a live task has now: {it|they} will be skipped'),
         (s.withdrawn, about, '{was|were} withdrawn and will be skipped: to redrive {it|them}, select {it|them} by id'),
         (s.overruled, about, '{was|were} withdrawn by {its|their} producer, and may run after a replacement'),
+        (s.scheduled, about,
+          '{is|are} scheduled for later, and {keeps its|keep their} start: '
+          'to run one now, redrive it alone with a run_at'),
         (s.too_late, about,
           'had a deadline that has passed: {it|each} gets as much time again; check that a late result is still useful'),
         (s.short_span, about,
@@ -35645,7 +36487,7 @@ begin
 end
 $$;
 
--- Returns the warnings about a redrive's edit: kept checkpoints, and three likely mistakes in a patch. It replaces a
+-- Returns the warnings about a redrive's edit: doubted checkpoints, and three likely mistakes in a patch. It replaces a
 -- whole array; it has a name such as "a.b" that was meant as a path; or it overwrites a field that has different values
 -- in a sample of the tasks. Slow start cannot catch these, because the receiver may accept a wrong payload.
 create or replace function rdq._edit_warnings(run rdq.run, task_ids uuid[]) returns text[]
@@ -35659,7 +36501,13 @@ declare
   sample constant uuid[] := array(
     select d.task_id from rdq._letters_of(run, criteria, task_ids) d where run.patch is not null order by uuid_hash_extended(d.task_id, 0) limit 1000
   );
-  of_checkpoints constant text[] := rdq._checkpoint_warnings(run, criteria, task_ids);
+  of_checkpoints constant text[] := array(
+    select rdq._doubted_checkpoints_in_words(count(*))
+    from rdq._letters_of(run, criteria, task_ids) d
+    where run.clear_checkpoint is null and exists (select from rdq.saved_value)
+      and d.life > 0 and rdq._has_doubted_checkpoint(d.task_id)
+    having count(*) > 0
+  );
 begin
   if run.patch is null then
     return of_checkpoints;
@@ -35695,57 +36543,6 @@ begin
 end
 $$;
 
--- Warns of checkpoints that were saved for another payload or handler than their tasks will have.
-create or replace function rdq._checkpoint_warnings(run rdq.run, criteria jsonb, task_ids uuid[]) returns text[]
-language plpgsql stable
--- Runs with the planner settings of _edit_warnings().
-as $$
-begin
-  if run.clear_checkpoint then
-    return '{}';
-  elsif not rdq._outdates_checkpoints(run) then
-    return array(
-      select rdq._doubted_checkpoints_in_words(count(*))
-      from rdq._letters_of(run, criteria, task_ids) d
-      where exists (select from rdq.saved_value) and d.life > 0 and rdq._has_doubted_checkpoint(d.task_id)
-      having count(*) > 0
-    );
-  end if;
-  -- Count all letters, not a sample: a single task with a checkpoint, such as a half-sent mailing, must not be missed.
-  return array(
-    select count(*) || rdq._inflected(
-      ' {has|have} a checkpoint, which is kept: {it goes|they go} on from there, and may skip work that this edit adds '
-      'or changes; to start over, give the option clear_checkpoint', count(*)
-    )
-    from rdq._letters_of(run, criteria, task_ids) d
-    cross join lateral rdq._saved_values(d.task_id) s
-    where exists (select from rdq.saved_value) and s.kind = 'checkpoint'
-    having count(*) > 0
-  );
-end
-$$;
-
--- Tells whether a run gives its tasks another payload, handler or version than their checkpoints were saved for.
-create or replace function rdq._outdates_checkpoints(run rdq.run) returns boolean
-language sql immutable
-return num_nonnulls(run.patch, run.edit, run.to_handler, run.to_handler_version) > 0;
-
--- Raises what _checkpoint_warnings() says as notices, for whoever starts a run without a preview.
-create or replace function rdq._warn_of_checkpoints(run rdq.run, task_ids uuid[]) returns void
-language plpgsql stable
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
-as $$
-declare
-  warning text;
-begin
-  foreach warning in array rdq._checkpoint_warnings(run, rdq._criteria(run), task_ids) loop
-    raise notice '%', warning using errcode = 'RD002';
-  end loop;
-end
-$$;
-
 -- Returns the warning that this many tasks keep a checkpoint from a redrive with another payload or handler; null for
 -- 0.
 create or replace function rdq._doubted_checkpoints_in_words(tasks bigint) returns text
@@ -35753,8 +36550,8 @@ language plpgsql stable
 as $$
 begin
   return nullif(tasks, 0) || rdq._inflected(
-    ' {has|have} a checkpoint from a redrive with another payload or handler, and may skip work: set or clear it '
-    'before you redrive {the task|them}', tasks
+    ' {has|have} a checkpoint from a redrive with another payload or handler, so a redrive skips {it|them} unless you '
+    'give keep_checkpoint or clear_checkpoint', tasks
   );
 end
 $$;
@@ -35842,7 +36639,7 @@ create or replace function rdq.preview_run(
   verb text,
   filter jsonb default '{}',
   options jsonb default '{}',
-  task_ids uuid[] default null,
+  task_ids uuid[] default '[0:0]={ffffffff-ffff-ffff-ffff-ffffffffffff}',
   patches jsonb[] default null,
   payloads jsonb[] default null
 ) returns table (matched bigint, states jsonb, left_out jsonb, groups jsonb, warnings text[], seen_at timestamptz)
@@ -35851,10 +36648,11 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
   given constant jsonb := rdq._read_options(verb, options);
-  run constant rdq.run := rdq._with_edits(rdq._requested(verb, filter, given, task_ids), task_ids, patches, payloads);
+  listed constant uuid[] := rdq._read_ids(task_ids);
+  run constant rdq.run := rdq._with_edits(rdq._requested(verb, filter, given, listed), listed, patches, payloads);
 begin
   perform rdq._check_no_null(filter);
-  return query select p.*, run.began_at from rdq._preview_run(run, given, task_ids, coalesce(patches, payloads)) p;
+  return query select p.*, run.began_at from rdq._preview_run(run, given, listed, coalesce(patches, payloads)) p;
 end
 $$;
 
@@ -35863,7 +36661,7 @@ comment on function rdq.preview_run(text, jsonb, jsonb, uuid[], jsonb[], jsonb[]
 
 - `matched`: how many tasks it would take; `states` counts them by state
 - `groups`: their hundred largest causes, each with its most frequent messages and lanes. For dead letters that a filter selects the
-  counts are exact, unless some are left out as `redriving`; otherwise they are estimated from 2,000 tasks.
+  counts are exact, unless some are left out as `redriving` or `expired`; otherwise they are estimated from 2,000 tasks.
 - `warnings`: about tasks that are left out, that would probably die again, that have succeeded late, or that another run
   is about to take. Beyond 10,000 tasks, those about deadlines, dedupe keys, late successes and brokers
   are estimated from a sample of that size.
@@ -35888,7 +36686,7 @@ declare
   -- That count would be wrong if the verb leaves some matches out, or if recovery is trying some, which are then not in
   -- rdq.dead.
   by_groups constant boolean := task_ids is null and 'dead' = any (run.states) and run.verb not in ('archive', 'cancel')
-    and not (run.verb = 'redrive' and criteria ? 'lane') and spared = '{}'
+    and not (run.verb = 'redrive' and criteria ? 'lane') and spared = '{}' and not run.left_out ? 'expired'
     and not exists (select from rdq._letters_out(null) d where rdq._matches(d, criteria, run.queues));
   others rdq.run := run;
   counts jsonb;
@@ -35908,7 +36706,7 @@ begin
   into counts, chosen, retrying
   from (select p.state, p.left_out, p.tasks, p.queues from part p) c;
   if by_groups or task_ids is null and run.verb <> 'cancel' and 'dead' = any (run.states)
-    and not counts @? '$[*] ? (@.state != "dead" || @.left_out == "redriving")'
+    and not run.left_out ? 'expired' and not counts @? '$[*] ? (@.state != "dead" || @.left_out == "redriving")'
   then
     select p.groups, p.counts into groups, classes from rdq._preview(criteria, run.queues) p;
     counts := counts || (
@@ -35942,8 +36740,8 @@ begin
     from (select (left_out ->> 'redriving')::bigint) r (letters)
     where r.letters > 0
   ) || rdq._rival_warnings(run, task_ids, chosen) || case run.verb
-    when 'redrive' then rdq._broker_warnings(run, task_ids) || rdq._task_warnings(run, task_ids, classes, retrying)
-      || rdq._edit_warnings(run, task_ids)
+    when 'redrive' then rdq._expiry_warnings(run, task_ids) || rdq._broker_warnings(run, task_ids)
+      || rdq._task_warnings(run, task_ids, classes, retrying) || rdq._edit_warnings(run, task_ids)
       || case when states ? 'retrying' then rdq._retry_warnings(retrying) end || array(
       select 'nothing guards this redrive: if the fix did not work, it may send them all before it halts; slow start would try ten'
       where run.is_open and run.matched > 10
@@ -36231,7 +37029,7 @@ begin
     queues := queues || share.queue;
     perform rdq._audit_run(
       run, 'start', run.reason, share.tasks, queue => share.queue,
-      filter => run.filter || jsonb_strip_nulls(jsonb_build_object(
+      filter => run.filter - 'expired' || jsonb_strip_nulls(jsonb_build_object(
         'states', nullif(run.states, '{dead}'), 'edit', run.edit,
         'selection', case when run.is_listed or run.edit is not null or run.filter ? 'where' then run.run_id end,
         'task_ids', case when run.filter ? 'task_ids' then (
@@ -36242,7 +37040,9 @@ begin
       )),
       after => case run.verb when 'redrive' then jsonb_strip_nulls(jsonb_build_object(
         'to_queue', run.to_queue, 'to_handler', run.to_handler, 'to_handler_version', run.to_handler_version,
-        'out_of_order', nullif(run.out_of_order, false), 'clear_checkpoint', run.clear_checkpoint
+        'out_of_order', nullif(run.out_of_order, false), 'expired', run.filter -> 'expired',
+        'keep_checkpoint', nullif(not run.clear_checkpoint, false),
+        'clear_checkpoint', nullif(run.clear_checkpoint, false)
       )) end
     );
   end loop;
@@ -36359,6 +37159,8 @@ $$;
 --
 -- A task that snoozes has proved nothing. A slow start sends another task in its place, or ten long snoozes would hold
 -- up all the rest. _places_of_snoozes() limits these replacements, in case the tasks fail after their snoozes.
+--
+-- A task that waits for its own run_at takes no place, and does not count in round_sent.
 --
 -- A resume begins a new round: the window shrinks to its first size, and the counts round_* of rdq.run restart at zero.
 -- A slow start then sends a new sample of first tasks, then the rest, and last the tasks that were failing or dead, so
@@ -36595,7 +37397,7 @@ $$;
 
 -- Sends again the tasks that failed in an earlier round of a resumed run: redrives those that are dead, and makes those
 -- that wait for a retry due. It skips tasks that somebody else has redriven, cancelled or archived since, tasks that
--- snooze, and letters whose edit was reverted.
+-- snooze, letters whose edit was reverted, and those that have expired meanwhile.
 create or replace function rdq._send_again(run rdq.run, task_ids uuid[]) returns rdq.run
 language plpgsql
 set enable_seqscan = off
@@ -36609,6 +37411,7 @@ declare
     from unnest(task_ids) g (id)
     cross join lateral (select d as letter from rdq.dead d where d.task_id = g.id and (d.redrive_id = run.run_id and d.reason <> 'CANCELLED') is true limit 1) d
     where not rdq._was_reverted(g.id, (d.letter).dead_at)
+      and g.id not in (select rdq._expired_among(task_ids, clock_timestamp()) where rdq._leaves_expired(run))
   );
   failing constant uuid[] := array(
     select g.id
@@ -36932,7 +37735,7 @@ language sql immutable
 return not (run.is_listed and num_nonnulls(run.edit, run.to_queue, run.to_handler) > 0);
 
 -- Adds to a run the letters that are parked behind the tasks that it has just sent. In each lane it stops at the first
--- letter that died for a reason other than BEHIND.
+-- letter that died for a reason other than BEHIND, or that has expired.
 create or replace function rdq._with_parked(run rdq.run, sent uuid[]) returns rdq.run
 language plpgsql
 set enable_seqscan = off
@@ -36964,17 +37767,25 @@ begin
     where r.settled_at is null and r.finished_at is null and 'dead' = any (r.states) and not rdq._spares(r)
       and (r.filter ->> 'queue' not in (select h.queue from unnest(heads) h)) is not true
   ),
-  letter as materialized (
+  blocking as materialized (
     -- Read the letters of a lane only if its first one is not known to a run yet (is_known). Otherwise every step would
     -- read the whole lane again.
     select x.*
     from unnest(heads) h
     cross join lateral (
-      select x.task_id, x.seq, x.redrive_id, bool_and(x.reason = 'BEHIND') over (order by x.seq) as follows
+      select x.task_id, x.lane_id, x.seq, x.redrive_id, x.reason
       from rdq.dead x
       where x.lane_id = h.lane_id and x.blocks
+      offset 0
     ) x
     where (h.task_id in (select o.task_id from unnest(heads) o except select t.task_id from taken t where t.is_known)) is true
+  ),
+  letter as materialized (
+    select b.*, bool_and(b.reason = 'BEHIND' and b.task_id not in (
+      select rdq._expired_among(array(select o.task_id from blocking o), clock_timestamp())
+      where not run.filter ? 'expired'
+    )) over (partition by b.lane_id order by b.seq) as follows
+    from blocking b
   )
   select
     array_agg(l.task_id order by l.seq) filter (where l.redrive_id is distinct from run.run_id),
@@ -37043,11 +37854,25 @@ begin
 end
 $$;
 
+-- Returns how many letters a redrive has sent that had to wait for their own run_at.
+create or replace function rdq._scheduled_by(run rdq.run) returns bigint
+language plpgsql stable
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  -- Reads the index batch_put_off.
+  return (select coalesce(sum(b.size), 0) from rdq.batch b where b.run_id = run.run_id and b.waits_for = 'run_at');
+end
+$$;
+
 -- Tells whether a slow start could still halt, if all its undecided tasks failed. While it could, the run is
--- not marked DONE, even if it has sent everything: only a halted run alerts people and can be resumed.
+-- not marked DONE, even if it has sent everything: only a halted run alerts people and can be resumed. It does not wait
+-- for scheduled tasks.
 create or replace function rdq._may_halt_yet(run rdq.run) returns boolean
-language sql immutable
-return run.window_growth is not null and rdq._judge(run, true, false, rdq._undecided(run), 0) is not null;
+language sql stable
+return run.window_growth is not null
+  and rdq._judge(run, true, false, greatest(rdq._undecided(run) - rdq._scheduled_by(run), 0), 0) is not null;
 
 -- Gathers the evidence for _judge(), and halts the run if that says so.
 create or replace function rdq._halted_if_failing(run rdq.run) returns rdq.run
@@ -37102,7 +37927,7 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  untried integer := 0;
+  untried bigint := 0;
   failing uuid[] := '{}';
   task record;
 begin
@@ -37112,8 +37937,9 @@ begin
   if rdq._judge(run, true, false, rdq._undecided(run), 0) is null or random() * rdq._undecided(run) > 10000 then
     return failing;
   end if;
+  untried := -rdq._scheduled_by(run);
   -- Reads the index redriven_undecided, which returns the tasks roughly in the order in which they were sent. So after
-  -- a thousand that have not been tried yet, the loop takes the rest for untried too.
+  -- a thousand that have not been tried yet, beside the scheduled ones, the loop takes the rest for untried too.
   for task in
     select
       o.task_id, rdq._is_snooze(latest.outcome, latest.error_type) as has_snoozed,
@@ -37239,7 +38065,8 @@ begin
     return;
   end if;
   run := rdq._step(was, max_tasks);
-  handled := run.round_sent - was.round_sent + coalesce((run.skipped_why -> 'key_held')::bigint, 0) - coalesce((was.skipped_why -> 'key_held')::bigint, 0);
+  handled := greatest(run.round_sent - was.round_sent, run.done - was.done)
+    + coalesce((run.skipped_why -> 'key_held')::bigint, 0) - coalesce((was.skipped_why -> 'key_held')::bigint, 0);
   if run.verb = 'redrive' and run.state = 'DONE' and was.state <> 'DONE' and not run.is_recovery then
     perform rdq._audit_run(run, 'finish', null, run.done, after => rdq._audited_counts(run));
   end if;
@@ -37394,6 +38221,7 @@ $$;
 
 -- Records that a run has handled some tasks: stores them as a batch with this fate ('done', or why they were skipped),
 -- and updates the run's counts. Tasks in the state 'again' were recorded when they were first sent, and are ignored.
+-- 'scheduled' tasks are done too, but take no place in the window.
 create or replace function rdq._with_fate(run rdq.run, state text, fate text, task_ids uuid[]) returns rdq.run
 language plpgsql
 as $$
@@ -37401,6 +38229,12 @@ declare
   tasks constant integer := cardinality(task_ids);
 begin
   if state = 'again' then
+    return run;
+  end if;
+  if fate = 'scheduled' then
+    perform rdq._add_batch(run.run_id, 0, state, task_ids, 'done', waits_for => 'run_at');
+    run.done := run.done + tasks;
+    run.sent_at := clock_timestamp();
     return run;
   end if;
   perform rdq._add_batch(run.run_id, 0, state, task_ids, fate);
@@ -37412,7 +38246,12 @@ begin
   else
     run.skipped_why := run.skipped_why || jsonb_build_object(fate, coalesce((run.skipped_why -> fate)::bigint, 0) + tasks);
     perform rdq._audit_run(run, 'skip', w.reason, tasks, after => jsonb_build_object('task_ids', task_ids))
-    from (values ('key_held', 'a live task has the dedupe key'), ('no_span', 'it was submitted after its own deadline')) w (fate, reason)
+    from (
+      values
+        ('key_held', 'a live task has the dedupe key'), ('no_span', 'it was submitted after its own deadline'),
+        ('expired', 'its deadline has passed'),
+        ('checkpoint', 'its checkpoint was saved for another payload or handler')
+    ) w (fate, reason)
     where w.fate = _with_fate.fate;
   end if;
   return run;
@@ -37495,7 +38334,7 @@ create or replace function rdq.start_run(
   verb text,
   filter jsonb default '{}',
   options jsonb default '{}',
-  task_ids uuid[] default null,
+  task_ids uuid[] default '[0:0]={ffffffff-ffff-ffff-ffff-ffffffffffff}',
   patches jsonb[] default null,
   payloads jsonb[] default null,
   max_tasks integer default 1000
@@ -37506,10 +38345,11 @@ set lock_timeout = '5s'
 as $$
 declare
   given constant jsonb := rdq._read_options(verb, options);
-  run rdq.run := rdq._with_edits(rdq._requested(verb, filter, given, task_ids), task_ids, patches, payloads);
+  listed constant uuid[] := rdq._read_ids(task_ids);
+  run rdq.run := rdq._with_edits(rdq._requested(verb, filter, given, listed), listed, patches, payloads);
 begin
   perform rdq._check_count('max_tasks', max_tasks), rdq._check_no_null(filter);
-  run := rdq._start(run, given, task_ids, coalesce(patches, payloads), max_tasks);
+  run := rdq._start(run, given, listed, coalesce(patches, payloads), max_tasks);
   return query select run.run_id, run.state, run.matched, run.done, run.left_out;
 end
 $$;
@@ -37521,7 +38361,7 @@ and `rdq.tick` the others, so a run goes on without its caller.
 
 | `verb` | takes by a filter | and if `states` or an id names them |
 | --- | --- | --- |
-| `redrive` | `dead` letters but no cancelled ones, and `retrying` tasks, whose backoff it ends | `archived` |
+| `redrive` | `dead` letters but no cancelled or expired ones, and `retrying` tasks, whose backoff it ends | `archived` |
 | `cancel` | `waiting`, `retrying` and `running` tasks; with `retrying` go the `dead` letters that recovery may still send | |
 | `archive` | `dead` letters, unless a strict lane waits for them | |
 | `restore` | `archived` letters | |
@@ -37529,7 +38369,8 @@ and `rdq.tick` the others, so a run goes on without its caller.
 
 `filter` is that of `rdq.dlq_list`, and may have `states`. For a task that waits, the conditions on errors and times apply to its last
 failure, but a cancel goes by the time of the submit. Instead of a filter, or with one, `task_ids` lists up to a million tasks. One of
-the two is needed. Null is no list, so make one with `array(select ...)`: `array_agg` of no rows would leave the filter alone. `left_out` counts the ids that are not taken: by their state, or as `unknown`, `repeated` or `unmatched`.
+the two is needed. A null in either is refused; the default of `task_ids` stands for no list. `left_out` counts the ids
+that are not taken: by their state, or as `unknown`, `repeated` or `unmatched`.
 
 A purge or an archive by filter takes no letter that an unfinished redrive has yet to send, or would send again after a
 resume. It counts them as `redriving`: in `left_out`, or in `skipped_why` if the redrive begins later. By their ids, it
@@ -37552,17 +38393,21 @@ A redrive also takes:
   one patch or new payload for each of `task_ids`. The call is refused unless all can be edited, and each is edited when it is sent.
   A new payload cannot replace one of which something is hidden from you.
 - `to_queue`, `to_handler`, `to_handler_version`: send the tasks to another place, permanently. All payloads must fit that queue.
-- `clear_checkpoint`: each task starts over. Its checkpoint is cleared when it is sent, and no revert brings it back. Without
-  this, an edit or another handler or version keeps the checkpoint, and the call raises a notice if a task has one.
+- `keep_checkpoint` or `clear_checkpoint`: each task goes on from its checkpoint, or starts over. An edit or another
+  handler or version needs one of them if a task has a checkpoint. No revert brings a cleared one back.
+- `expired`: also sends the letters whose own deadline has passed, each with as much time as it had at first.
+  Without it, only their ids send them. They count as `expired`: in `left_out`, or in `skipped_why` if the deadline passes later.
 - `out_of_order`: allows letters that their strict lane has passed. Without it they refuse the call, or are left out if the filter has a `lane`.
 
+No task starts before its own `run_at`, and one that waits for that takes no place in a slow start.
 With an edit, a target or `clear_checkpoint`, retrying tasks are not taken. A redrive waits for paused queues. It skips a letter if a live task has its
 dedupe key, or if it was submitted after its own deadline. Every run returns to tasks that another transaction has locked.
 Letters that are parked behind one that it has sent join a redrive, without its edit and target, and count as `matched`.
-They stay if it edits or moves `task_ids`.
+They stay if it edits or moves `task_ids`, and from the first expired one on.
 `NOTIFY rdq_redrive` announces each change of a redrive''s state, and `rdq_run` those of other runs.
 
-Errors: RD001, RD002, RD003, RD004 (the precondition fails, or a task would run out of order), RD006, RD007, RD010, RD011
+Errors: RD001, RD002, RD003, RD004 (the precondition fails, a task would run out of order, or a checkpoint needs a
+decision), RD006, RD007, RD010, RD011
 (`request_id` was used with another verb, selection, patch or target).';
 
 -- Stores a requested run with the ids of its tasks, and does its first step, of up to max_tasks.
@@ -37601,7 +38446,6 @@ begin
     delete from rdq.batch b where b.run_id = run.run_id;
     return rdq._started_before(run, task_ids);
   end if;
-  perform rdq._warn_of_checkpoints(run, task_ids) where rdq._outdates_checkpoints(run);
   insert into rdq.run_edit (run_id, task_id, edit)
   select run.run_id, g.task_id, g.edit from unnest(task_ids, edits) g (task_id, edit)
   where edits is not null and (g.task_id in (select p.task_id from rdq._pending(run.run_id) p)) is true
@@ -37923,8 +38767,8 @@ from you. It works in one transaction, and stops after half of the session''s `s
 can call it again; that were `reverted` before; that are `dead` again and had no edit; that were `retrying` before, and have failed again; and that somebody
 has `changed` since. So only the last edit of a task can be undone, and only while the audit has it.
 
-A checkpoint stays. If it was saved for the payload or handler that is taken back, `summary` warns of that, and recovery
-leaves the letter to you.
+A checkpoint stays. If it was saved for the payload or handler that is taken back, `summary` says so, and only a redrive
+with `keep_checkpoint` or `clear_checkpoint` sends the letter.
 
 Errors: RD003, RD004 (the run is no redrive), RD010.';
 
@@ -38034,7 +38878,7 @@ begin
     'blocks', (o.letter).blocks and not coalesce((o.route -> 'has_left')::boolean, false)
       and (select rdq._waits_for_dead(q) from rdq.queue q where q.queue = (o.letter).queue)
   )) d;
-  perform rdq._free_keys(task_ids);
+  perform rdq._free_keys(task_ids), rdq._wake_dead_events(task_ids);
   -- Recovery may have dropped these tasks while they were redriven. A note in rdq.outcome makes it look at them again.
   perform rdq._note_again((o.letter).queue, 'MOVED', array_agg(o.task_id))
   from unnest(sent) o
@@ -38308,7 +39152,8 @@ select
   r.run_id, r.verb, r.state, r.matched, r.done, (select coalesce(sum(s.value::bigint), 0)::bigint from jsonb_each(r.skipped_why) s) as skipped,
   r.succeeded + u.succeeded as succeeded, r.died + u.died as died, r.cancelled + u.cancelled as cancelled,
   case r.verb when 'redrive' then r.done - r.succeeded - r.died - r.cancelled - u.succeeded - u.died - u.cancelled else 0 end as undecided,
-  case when r.filter ? 'where' then rdq._shown_filter(r.filter) else r.filter end as filter, r.reason, r.actor, r.began_at, r.finished_at,
+  case when r.filter ? 'where' then rdq._shown_filter(r.filter) else r.filter end - 'expired' as filter,
+  r.reason, r.actor, r.began_at, r.finished_at,
   r as run
 from rdq.run r
 cross join lateral (
@@ -38355,6 +39200,7 @@ as $$
     nullif(concat_ws(
       '; ', coalesce(rdq._wait_in_words(w.code), r.state_reason),
       case when w.code in ('window', 'outcomes') then rdq._snoozes_in_words(r) end,
+      case when t.undecided > 0 then nullif(rdq._scheduled_by(r), 0) || ' scheduled for later' end,
       nullif(r.reverted, 0) || ' taken back by a revert'
     ), ''),
     t.matched, t.done, t.matched - t.done - t.skipped,
@@ -38384,7 +39230,8 @@ as $$
     jsonb_strip_nulls(jsonb_build_object(
       'slow_start', case t.verb when 'redrive' then r.window_growth is not null end, 'per_second', r.per_second, 'to_queue', r.to_queue,
       'to_handler', r.to_handler, 'to_handler_version', r.to_handler_version, 'out_of_order', nullif(r.out_of_order, false),
-      'clear_checkpoint', r.clear_checkpoint, 'recovery', nullif(r.is_recovery, false)
+      'keep_checkpoint', nullif(not r.clear_checkpoint, false), 'clear_checkpoint', nullif(r.clear_checkpoint, false),
+      'expired', r.filter -> 'expired', 'recovery', nullif(r.is_recovery, false)
     )),
     r.edit, rdq._shown_patch(r), t.reason, t.actor, t.began_at, t.finished_at
   from rdq._run(run_status.run_id, 'viewer') stored
@@ -38410,7 +39257,9 @@ comment on function rdq.run_status(uuid) is
   `in_doubt` or `target_gone`. After a pause or cancel, the sentence is the operator''s reason.
   For `window` and `outcomes`, it also counts the tasks that snooze, among 200.
 - `skipped_why`: `changed` by somebody else; `key_held`, because a live task has the dedupe key; `no_span`, because the task was submitted
-  after its own deadline; `withdrawn` by its producer; `out_of_order`; `blocking` a strict lane; or `redriving`,
+  after its own deadline; `expired`, because that has passed since the start; `checkpoint`, because that needs
+  `keep_checkpoint` or `clear_checkpoint`; `withdrawn` by its producer; `out_of_order`;
+  `blocking` a strict lane; or `redriving`,
   because a purge or an archive by filter leaves a letter to an unfinished redrive that has yet to send it
 - `max_out`: how many tasks its window lets out, or null if that is open
 - `held_up_by`: what keeps its tasks from starting, with the causes of `rdq.lanes`, such as `{"breaker": 20}`. It looks at 200 tasks.
@@ -39962,7 +40811,11 @@ begin
   select array_agg(c.ticket) filter (where c.goes), bool_or(c.follows) is true into tickets, has_more
   from (
     select
-      rdq._new_ticket(c.task_id, recovery.queue, clock_timestamp(), c.life, c.give_up_at, c.lane_id, c.seq) as ticket,
+      rdq._new_ticket(
+        c.task_id, recovery.queue,
+        greatest(clock_timestamp(), (select t.run_at from rdq.task t where t.id = c.task_id)),
+        c.life, c.give_up_at, c.lane_id, c.seq
+      ) as ticket,
       bool_and(c.verdict in ('now', 'later') and (c.letter).reason is not distinct from 'BEHIND') over line as follows,
       bool_and(c.verdict = 'now' and (c.letter).reason is not distinct from 'BEHIND' and c.task_id in (select unnest(locked))) over line as goes
     from rdq._eligibility(recovery.queue, next) c
@@ -40495,7 +41348,7 @@ as $$
 declare
   moment constant timestamptz := clock_timestamp();
 begin
-  -- Reads attempt_by_success and dead_by_queue from the points that engine/upkeep_mark.sql has stored, and
+  -- Reads attempt_by_success and dead_to_retain from the points that engine/upkeep_mark.sql has stored, and
   -- archived_by_queue from its beginning, for one queue at a time.
   return query
   select q.queue, e.task_ids, e.setting
@@ -40526,6 +41379,7 @@ begin
       select d.task_id
       from rdq.dead d
       where d.queue = q.queue and d.dead_at >= m.deaths_from and d.dead_at < moment - q.keep_dead
+        and not coalesce(d.blocks, false)
         -- Keep the letters that died before an unfinished redrive began, because it may still send them.
         and d.dead_at > (select rdq._redriving_until(q.queue))
       order by d.dead_at
@@ -40549,7 +41403,7 @@ $$;
 
 -- Deletes ended tasks whose retention has passed, with a row of the audit for each batch of a queue. Succeeded tasks
 -- are deleted in batches, at most one hour late. Dead letters are deleted only if keep_dead is set, and not while an
--- unfinished redrive of their queue may still send them.
+-- unfinished redrive of their queue may still send them, or while their strict lane waits for them.
 create or replace function rdq._retain_queue(queue text, max_tasks integer, inout bytes_left bigint, out total integer)
 language plpgsql
 as $$
@@ -40651,6 +41505,12 @@ begin
         set claimed_at = moment, expires_at = moment + (s.expires_at - s.claimed_at)
         where s.claim_token = any (array(select o.claim_token from rdq.stopping o where o.claim_token = any (wrong.ids) for update skip locked));
       when 'dead letter' then
+        update rdq.dead_event e
+        set dead_at = moment, held_until = e.held_until - (e.dead_at - moment)
+        where e.task_id = any (array(
+          select o.task_id from rdq.dead_event o
+          where o.task_id = any (wrong.ids) and (o.dead_at > moment) is true for update skip locked
+        ));
         update rdq.dead d
         set dead_at = least(d.dead_at, moment)
         where d.task_id = any (array(select o.task_id from rdq.dead o where o.task_id = any (wrong.ids) order by 1 for update skip locked));
@@ -41001,7 +41861,9 @@ begin
       -- Ten times max_tasks, because adding up a count is cheap, and one tick has to keep up with many workers.
       when 'trends' then perform rdq._fold_deaths(10 * max_tasks, scope);
       when 'incidents' then again_in := least(again_in, rdq._read_outcomes(max_tasks, scope));
-      when 'events' then perform rdq._watch_incidents(max_tasks, scope), rdq._send_outboxes(max_tasks, scope);
+      when 'events' then
+        perform rdq._watch_incidents(max_tasks, scope), rdq._send_outboxes(max_tasks, scope);
+        again_in := least(again_in, rdq._send_due_events(max_tasks, scope));
       when 'old runs' then perform rdq._forget_runs(max_tasks);
       when 'stacks' then perform rdq._collect_loose_stacks(10 * max_tasks);
       when 'low water' then perform rdq._raise_low_water(scope);
@@ -41115,7 +41977,7 @@ comment on function rdq.tick(integer, text[], interval) is
 - forgets the `request_id` of claims that have ended, up to ten times `max_tasks` of them,
 - adds up the counts of deaths, which keeps `rdq.dead_letter_trends` fast,
 - records what has failed or works again, and announces that in the queues that have `on_event`,
-- submits the events of `on_dead` and `on_event` that could not be submitted at once,
+- submits the events of `on_dead` that were held for recovery, and all events that could not be submitted at once,
 - deletes ended tasks whose retention has passed, and the stacks that a purge had to leave,
 - notes the new names of renamed roles, and forgets the access and the tokens of dropped ones.
 
@@ -42143,8 +43005,8 @@ begin
   return jsonb_strip_nulls(jsonb_build_object(
     'type', error_type, 'message', message, 'stack', rdq._sql_stack(context),
     'detail', nullif(jsonb_strip_nulls(jsonb_build_object('table', nullif(relation, ''), 'constraint', nullif(violated, ''))), '{}'),
-    -- "unsent" says that the attempt had no effect, which by default makes it TRANSIENT. Giving a class instead would
-    -- override the queue's error_rules.
+    -- "unsent" makes it TRANSIENT by default. Giving a class instead would override the queue's error_rules, and repeat
+    -- a handler that runs once, although no rollback undoes what it has done through a foreign server.
     'chains', jsonb_build_array(jsonb_build_array(jsonb_build_object('type', error_type, 'unsent', may_pass)))
   ));
 end
@@ -42620,7 +43482,10 @@ begin
     -- does; the release then only frees the task's place in its lane. Or the handler has ended its own task, which the
     -- rollback undoes; the release then hands the task back.
     rollback;
-    perform rdq.release(array[task.task_id], array[task.claim_token], 'the handler has ended its own task, so its work was undone', '1 minute');
+    perform rdq.release(
+      array[task.task_id], array[task.claim_token], 'the handler has ended its own task, so its work was undone',
+      delay => '1 minute', has_begun => true
+    );
   end if;
   commit;
 end
@@ -43050,7 +43915,8 @@ begin
       after.created_at := clock_timestamp();
       insert into rdq.queue select after.* on conflict do nothing;
       if found then
-        perform rdq._check_retention(settings, null, after), rdq._set_other_settings(queue, checked);
+        perform rdq._check_retention(settings, null, after);
+        perform rdq._set_other_settings(queue, rdq._default_settings() || checked);
         perform rdq._audit(action, queue => queue, after => to_jsonb(after) || rdq._other_settings(queue));
         return;
       end if;
@@ -45594,6 +46460,7 @@ A `PENDING` task has the causes of `rdq.why_waiting` as its codes. The others ar
 - `stopping`: it is dead, but its handler may still run
 - `recovering`, `recovery_paused`, `recovery_stopped`: recovery follows it
 - `recovery_undecided`, `not_recovering`: recovery does not, or not yet; `kind` says why
+- `event_held`: its event of `on_dead` waits for the end of its recovery, which is in `until`
 - `denied`: the service answers 401, 402 or 403, and has accepted no task since, so credentials or billing may
   need a person
 - `pattern`: the attempts around it call for a person; `kind` is the code of `rdq.cause_advice`
@@ -45816,7 +46683,7 @@ begin
     when rdq._gives_way(task.id, ticket.life, task.queue, rdq._key_hash(task.dedupe_key)) then 'superseded'
   end;
   return query
-  select code, case when code = 'exhausted' and unfit = 'AMBIGUOUS' then 'ambiguous' else 'pending' end,
+  select code, case when code = 'exhausted' and unfit <> 'EXHAUSTED' then 'ambiguous' else 'pending' end,
     timestamptz 'infinity', jsonb_build_object('give_up_at', ticket.give_up_at)
   where code is not null;
 end
@@ -45853,6 +46720,7 @@ begin
       ) then 'opening'
       when code = 'dead_head' and (select x.reason from rdq.dead x where x.task_id = head) = 'CANCELLED'
         then 'cancelled'
+      when code = 'dead_head' and exists (select from rdq._expired_among(array[head], clock_timestamp())) then 'expired'
       when code = 'dead_head' and rdq._recover_until(task.queue, head) is not null then 'recovering'
       when code = 'order' and exists (
         select from rdq.due d, rdq._why_unfit(rdq._task(head), d) where d.task_id = head
@@ -46106,8 +46974,8 @@ begin
 end
 $$;
 
--- Returns the reasons of a dead letter, in this order: what may still send it (a run or recovery), why it died, and why
--- recovery will not send it.
+-- Returns the reasons of a dead letter, in this order: what may still send it (a run or recovery), why it died, why
+-- recovery will not send it, and whether its event is held.
 create or replace function rdq._why_dead(task rdq.task, letter rdq.dead, archived_at timestamptz)
 returns table (code text, kind text, not_before timestamptz, facts jsonb)
 language plpgsql stable
@@ -46144,7 +47012,7 @@ begin
     death := death || jsonb_build_object('head_task_id', head);
   end if;
   if task.dedupe_key is not null and rdq._duplicates(array[task.id]) <> '{}' then
-    select h.task_id into holder from rdq._holders(task.queue, rdq._key_hash(task.dedupe_key)) h limit 1;
+    holder := rdq._stand_in_for(task.id, task.queue, rdq._key_hash(task.dedupe_key));
   end if;
   return query
   with prospect as materialized (
@@ -46194,6 +47062,13 @@ begin
     select 5, 0, state, k.kind, null, death from death_kind k
   )
   select r.code, r.kind, r.not_before, r.facts from reason r order by r.rank, r.place;
+  return query
+  select 'event_held', null, null::timestamptz, jsonb_build_object('until', coalesce(
+    (select r.until from rdq._may_recover(task.queue, array[task.id]) r),
+    least(e.held_until, e.dead_at + (select s.within from rdq._recover_setting(task.queue) s))
+  ))
+  from rdq._dead_event(task.id, task.queue, 'HELD') e
+  where (rdq._on_dead(task.queue)).target is not null;
   if exists (select from rdq.stopping s where s.queue = task.queue) then
     return query
     select 'stopping', null, null::timestamptz, jsonb_build_object('runner', min(h.runner))
@@ -46699,6 +47574,9 @@ as $$
       'Its lane keeps a strict order, and an earlier task is a dead letter. The lane goes on if recovery delivers '
         'that one.',
       'See what that task waits for. You can also redrive the lane, or skip that task.'),
+    ('dead_head', 'expired', '{skip_head, redrive_head}',
+      'Its lane keeps a strict order, and an earlier task is a dead letter whose deadline has passed.',
+      'Skip that task, or redrive it by its id: a redrive of the lane leaves it out.'),
     ('dead_head', 'cancelled', '{skip_head, redrive_head}',
       'Its lane keeps a strict order, and an earlier task is a dead letter, because it was cancelled.',
       'Skip that task, or redrive it by its id: a redrive of the lane leaves it out.'),
@@ -46784,8 +47662,7 @@ as $$
       'It has used up the attempts that it is now allowed. The claim that finds it makes it a dead letter.',
       'If it should still run, redrive it then.'),
     ('exhausted', 'ambiguous', '{history}',
-      'It may have had its effect, and its handler has an ambiguous_attempts of 1. The claim that finds it makes it a '
-        'dead letter.',
+      'It may have had its effect, and must run only once. The claim that finds it makes it a dead letter.',
       'Find out whether its work was done. If not, redrive it then.'),
     ('withdrawn', 'pending', '{tick}',
       'Its producer has withdrawn it, so it will not start. The next tick cancels it.',
@@ -46899,6 +47776,9 @@ as $$
     ('stopping', null, '{}',
       'Its handler may still be running: {runner} has not yet said that it has stopped.',
       'If it hangs, restart that runner.'),
+    ('event_held', null, '{}',
+      'Its event of on_dead is held until {until:utc}, so that recovery never sends it after that event.',
+      'A cancel, an archive or a purge sends the event now.'),
     ('superseded', null, '{}',
       'Recovery is on, but does not take it: a newer task with its dedupe key has ended since it died.',
       'A redrive would send the old payload. Archive it unless you want that.'),
@@ -47007,6 +47887,9 @@ as $$
     ('not_recovering', 'no_failure', '{}',
       'Recovery is on, but does not take a letter that did not die of a failed call.',
       'Redrive it if it should still run.'),
+    ('not_recovering', 'announced', '{}',
+      'Recovery is on, but does not take a letter whose event of on_dead was sent, or which was imported.',
+      'Check what the handler of on_dead has done before you redrive it.'),
     ('not_recovering', 'checkpoint', '{}',
       'Recovery is on, but does not take a letter whose checkpoint was saved for another payload or handler.',
       'Set or clear its checkpoint, and redrive it.'),
@@ -48135,6 +49018,11 @@ begin
   cross join lateral (
     select coalesce(c.facts, '{}') || jsonb_build_object(
       'began', case when c.began_at <= clock_timestamp() - notable_span then c.began_at end,
+      'has_expired', (
+        select true
+        from rdq._expired_among(array(select (l.latest).task_id from left_dead l), clock_timestamp())
+        limit 1
+      ),
       'may_have_happened', (
         select true from left_dead l where l.may_have_happened
         union all
@@ -48278,11 +49166,13 @@ as $$
     ('no_intake', true, 'Start the intake of this queue.', 'Until then, no letter goes back to its broker.'),
     ('dead', true, 'Redrive what stays dead, once the cause is gone.',
       'It has dead letters that rdq will not send by itself.[{may_have_happened:if} Some of their attempts may '
-      'have taken effect, so check that first.]'),
+      'have taken effect, so check that first.][{has_expired:if} A redrive leaves out those whose deadline has '
+      'passed, unless you give the option expired.]'),
     ('over', true,
       'Redrive[{may_have_happened:if} what is safe to repeat]: the cause is probably over[ in lane {lane}].',
       'rdq will not send these dead letters by itself.[{may_have_happened:if} Some of their attempts may have '
-      'taken effect, so check that first.]'),
+      'taken effect, so check that first.][{has_expired:if} A redrive leaves out those whose deadline has passed, '
+      'unless you give the option expired.]'),
     ('lasting', true, 'Find out why this lasts.[ It began {began:relative}.]',
       'Its calls have failed for hours. A wrong address, or too short a timeout, can fail like an outage.'),
     ('probing', false, 'Check on the service if this lasts.[ It began {began:relative}.]', format(
@@ -48906,7 +49796,13 @@ as $$
   with queue as materialized (
     select
       q.queue, q.keep_dead, rdq._keep_succeeded(q) as keep_succeeded,
-      statement_timestamp() - d.oldest_dead_at as dead_for, statement_timestamp() - a.finished_at as succeeded_for
+      statement_timestamp() - d.oldest_dead_at as dead_for, statement_timestamp() - a.finished_at as succeeded_for,
+      -- Reads dead_to_retain, which lacks the letters that retention spares for their strict lanes.
+      statement_timestamp() - (
+        select x.dead_at from rdq.dead x
+        where q.keep_dead is not null and x.queue = any (array[q.queue]) and not coalesce(x.blocks, false)
+        order by x.queue, x.dead_at limit 1
+      ) as deletable_for
     from rdq.queue q
     join rdq._queue_counts d on d.queue = q.queue
     left join lateral (
@@ -48942,7 +49838,7 @@ as $$
     format('select * from rdq.tick(10000, array[%L]);  -- repeat until it purges none; a runner does this, and so does rdq-server --upkeep', q.queue)
   from queue q
   cross join lateral (
-    values ('tasks that succeeded', q.keep_succeeded, q.succeeded_for), ('dead letters', q.keep_dead, q.dead_for)
+    values ('tasks that succeeded', q.keep_succeeded, q.succeeded_for), ('dead letters', q.keep_dead, q.deletable_for)
   ) e (what, keep, ended_for)
   -- Two hours of slack, because a tick may delete succeeded tasks up to an hour late.
   where e.ended_for > e.keep + interval '2 hours'
@@ -48960,7 +49856,7 @@ as $$
     select d.handler, min(coalesce(d.error_type, 'an error')) as error_type, count(*) as letters
     from rdq._latest_deaths(q.queue, statement_timestamp() - interval '3 days', 100) d
     where d.reason in ('EXHAUSTED', 'AMBIGUOUS')
-      and (d.error_class = 'TRANSIENT' or (rdq._task_policy(d.task_id, for_recovery => true)).ambiguous_attempts > 1)
+      and rdq._ban(d.task_id, d.life) is null
       and not rdq._died_of_snoozing(d.error_class, d.error_type)
     group by d.fingerprint, d.handler
     having count(*) >= 20
@@ -49723,8 +50619,11 @@ as $$
   select
     rdq._lane_name(l.id), count(*) over (),
     format('keeps a strict order, and has stopped at the dead letter %s', h.task_id),
-    format(case (select x.reason from rdq.dead x where x.task_id = h.task_id)
-      when 'CANCELLED' then 'select rdq.skip(%1$L);  -- it was cancelled; or run it after all: select * from rdq.redrive(%1$L);'
+    format(case
+      when (select x.reason from rdq.dead x where x.task_id = h.task_id) = 'CANCELLED' then
+        'select rdq.skip(%1$L);  -- it was cancelled; or run it after all: select * from rdq.redrive(%1$L);'
+      when exists (select from rdq._expired_among(array[h.task_id], clock_timestamp())) then
+        'select rdq.skip(%1$L);  -- its deadline has passed; or run it after all: select * from rdq.redrive(%1$L);'
       else 'select rdq.start_run(''redrive'', jsonb_build_object(''queue'', queue, ''lane'', lane)) from rdq.tasks where task_id = %1$L;'
         '  -- fix the cause first; or go on without it: select rdq.skip(%1$L);'
     end, h.task_id)
@@ -51572,7 +52471,7 @@ as $$
       attempt, saved_value, parked_deadline, tally, stack, loose_stack,
       claim_request, low_water, horizon, lane_floor, upkeep_mark, spared, runner, streak, upkeep_fault, queue_count,
       turn, gate, gate_spill, stopping, run, batch, run_edit, redriven,
-      death_count, cause_note, outbox, outcome, incident_lock, incident_record, incident_news, incident_log,
+      death_count, cause_note, dead_event, outbox, outcome, incident_lock, incident_record, incident_news, incident_log,
       recovery_queue, recovery_task, probe_stream, key_end, recovery_cause, origin, trip, retraction, audit}'::text[]
 $$;
 
@@ -51848,6 +52747,8 @@ begin
   insert into rdq.dead (task_id, queue, handler, life, dead_at, reason, fingerprint)
   select w.task_id, w.queue, '', w.life, clock_timestamp(), 'CANCELLED', '' from waiting w;
   perform rdq._free_keys(taken);
+  -- A held event travels in the envelope, so the purge must not send it.
+  delete from rdq.dead_event e where e.task_id = any (taken);
   perform rdq._check_conserved(taken, (select count(*) from rdq._purge(taken)));
   perform rdq._audit('drain', queue => e.queue, affected => e.tasks, reason => 'moved to another node')
   from (select e ->> 'queue', count(*) from unnest(envelopes) e group by 1) e (queue, tasks);
@@ -51869,9 +52770,15 @@ create or replace function rdq._patient_version() returns jsonb
 language sql immutable
 return jsonb '1.2';
 
--- Returns the keys that a move adds to an envelope: envelope_version, if the task needs a newer node, and for_recovery.
--- The latter has those columns of the task's attempts that an envelope lacks, and by which recovery decides whether and
--- when to send the task.
+-- Returns the envelope_version of a moving task whose dead event is held. An older node would never send the event. It
+-- does not know this version, and so refuses the task.
+create or replace function rdq._holding_version() returns jsonb
+language sql immutable
+return jsonb '1.3';
+
+-- Returns the keys that a move adds to an envelope: envelope_version, if the task needs a newer node; dead_event, its
+-- row of that table; and for_recovery. The last has those columns of the task's attempts that an envelope lacks, and by
+-- which recovery decides whether and when to send the task.
 create or replace function rdq._fields_of_move(envelope jsonb) returns jsonb
 language plpgsql stable
 -- Runs with the settings of _take_out(). Reads attempt_pkey.
@@ -51879,14 +52786,17 @@ as $$
 declare
   has_policy constant boolean := envelope ->> 'status' <> 'SUCCEEDED'
     and rdq._handler_policy(envelope ->> 'queue', envelope ->> 'handler') <> rdq._queue(envelope ->> 'queue');
+  event constant jsonb := (select to_jsonb(e) from rdq.dead_event e where e.task_id = (envelope ->> 'id')::uuid);
 begin
   return (
     select jsonb_strip_nulls(jsonb_build_object(
       'envelope_version',
       case
+        when event ->> 'state' = 'HELD' then rdq._holding_version()
         when bool_or(a.detail ?| rdq._mark_keys()) or has_policy then rdq._patient_version()
         when envelope ? 'saved' or bool_or(rdq._is_snooze(a.outcome, a.error_type)) then rdq._resuming_version()
       end,
+      'dead_event', event,
       'for_recovery',
       jsonb_agg(jsonb_build_object(
         'attempt_no', a.attempt_no, 'asked_until', a.asked_until, 'life_deadline', a.life_deadline,
@@ -51928,13 +52838,15 @@ begin
   for envelope in select e from jsonb_array_elements(envelopes) e order by (e ->> 'seq')::bigint loop
     recover_since := envelope ->> 'recover_since';
     envelope := envelope - 'recover_since';
-    if envelope -> 'envelope_version' in (rdq._resuming_version(), rdq._patient_version()) then
+    if envelope -> 'envelope_version' in (rdq._resuming_version(), rdq._patient_version(), rdq._holding_version()) then
       envelope := envelope || '{"envelope_version": 1}';
     end if;
     perform rdq._check_envelope(envelope);
     id := envelope ->> 'id';
-    -- Skip a dead letter that is older than keep_dead: retention was about to delete it on the old node.
-    continue when (envelope #>> '{dead,dead_at}')::timestamptz < clock_timestamp() - (rdq._queue(envelope ->> 'queue')).keep_dead;
+    -- Skip a dead letter that is older than keep_dead: retention was about to delete it on the old node,
+    -- unless its strict lane waits for it.
+    continue when (envelope #>> '{dead,dead_at}')::timestamptz < clock_timestamp() - (rdq._queue(envelope ->> 'queue')).keep_dead
+      and envelope #> '{dead,blocks}' is distinct from 'true';
     -- The id may exist here already: from a drain that was interrupted, or from a submit that a producer has repeated
     -- since the routing key moved. Then the copy that has come further is kept.
     if not rdq._import_task(envelope) then
@@ -51943,6 +52855,10 @@ begin
       perform rdq._import_task(envelope);
     end if;
     perform rdq._import_state(envelope, true);
+    delete from rdq.dead_event e where e.task_id = id;
+    insert into rdq.dead_event
+    select e.* from jsonb_populate_record(null::rdq.dead_event, envelope -> 'dead_event') e
+    where envelope ? 'dead_event';
     if envelope ? 'for_recovery' then
       update rdq.attempt a
       set (asked_until, life_deadline, is_refusal) = (moved.asked_until, moved.life_deadline, moved.is_refusal)
@@ -52535,7 +53451,8 @@ declare
         (24, '{withdrawal}'::name[]),
         (26, '{incident_news}'),
         (27, '{gate_spill, horizon, lane_floor, upkeep_mark}'),
-        (30, '{parked_deadline, saved_value}')
+        (30, '{parked_deadline, saved_value}'),
+        (42, '{dead_event}')
     ) t (revision, names)
     where t.revision > revision_before
   );
@@ -52904,14 +53821,16 @@ begin
     from rdq.incident i join rdq.task t on t.id = i.task_id where i.queue = name
     on conflict do nothing;
     insert into rdq.key_end (queue, at, key_hash, created_at)
-    -- For each dedupe key that has several ended tasks, record the newest, so that recovery does not resend older ones.
-    select name, (array_agg(s.at order by t.created_at desc))[1], substr(rdq._key_hash(t.dedupe_key), 1, 8), max(t.created_at)
+    -- Record the newest of several ended tasks of a key and handler, so that recovery does not resend older ones.
+    select
+      name, (array_agg(s.at order by t.created_at desc))[1], rdq._end_hash(rdq._key_hash(t.dedupe_key), t.handler),
+      max(t.created_at)
     from rdq.task t
     cross join lateral rdq._last_start(t.id, t.created_at) s (at)
     where t.queue = name and t.dedupe_key is not null and not exists (select from rdq.dedupe k where k.task_id = t.id)
       and not exists (select from rdq.dead d where d.task_id = t.id and not rdq._may_supersede(d.reason))
       and exists (select from rdq.recoverable m where m.queue = name and (select k.dedupe_key > '' from rdq.task k where k.id = m.task_id))
-    group by t.dedupe_key
+    group by t.dedupe_key, t.handler
     having count(*) > 1;
     with
       member as (delete from rdq.recoverable m where m.queue = name returning m.*),
