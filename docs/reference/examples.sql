@@ -343,7 +343,7 @@ select rdq.payload_text(:'task_id');
 
 -- rdq.redrive
 select * from rdq.redrive(:'task_id', '{"order": 5, "card": "new"}'::json,
-  reason => 'the customer has a new card');
+  keep_checkpoint => true, reason => 'the customer has a new card');
 
 -- rdq.cancel
 select rdq.cancel(:'task_id', 'the order was withdrawn');
