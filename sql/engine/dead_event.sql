@@ -218,12 +218,15 @@ declare
   -- Reads dead_event_by_end and dead_event_by_death.
   due constant uuid[] := array(
     select e.task_id
-    from (
-      select e.task_id from rdq.dead_event e where e.queue = name and e.state = 'HELD' and e.held_until <= moment
-      union all
+    from ((
+      select e.task_id from rdq.dead_event e
+      where e.queue = name and e.state = 'HELD' and e.held_until <= moment
+      order by e.held_until
+    ) union all (
       select e.task_id from rdq.dead_event e
       where e.queue = name and e.state = 'HELD' and e.dead_at < oldest and (e.held_until > moment) is true
-    ) e
+      order by e.dead_at
+    )) e
     where (select true from rdq.lease l where l.task_id = e.task_id) is null and not rdq._is_out(e.task_id)
     limit most
   );
