@@ -27,7 +27,7 @@ CHANGES = st.fixed_dictionaries(
 )
 REDRIVE = """
 select * from rdq.redrive(%s, give_up_at => %s, to_queue => %s, to_handler => %s,
-  out_of_order => %s)
+  out_of_order => %s, keep_checkpoint => true)
 """
 PREVIEW = "select matched, left_out from rdq.preview_run(%s, %s, %s)"
 START = (
