@@ -8,6 +8,11 @@ create or replace function rdq._success_in_words(queue text) returns text
 language sql stable
 return case when rdq._returns(queue) then 'sent back, and none returned' else 'delivered' end;
 
+-- Returns the line that follows the command of an event, if some of its letters have expired.
+create or replace function rdq._expiry_for_chat() returns text
+language sql immutable
+return E'\nIt leaves out those whose deadline has passed, unless you add `--expired`.';
+
 -- Tells whether the incident's lane is strict and is blocked by one of the incident's dead letters, with tasks waiting
 -- behind that letter.
 create or replace function rdq._blocks_lane(incident rdq.incident_record) returns boolean
@@ -166,9 +171,7 @@ begin
       case when s.dead = 0 then ' They need no redrive. To send them sooner: `' else ' To send them: `' end
         || command || '`',
       case when command is not null and s.is_in_doubt then E'\nSome of their attempts may have taken effect.' end,
-      case when command is not null and s.has_expired then
-        E'\nIt leaves out those whose deadline has passed, unless you add `--expired`.'
-      end,
+      case when command is not null and s.has_expired then rdq._expiry_for_chat() end,
       E'\n' || rdq._with_noun(nullif(s.lost, 0), 'task', 'tasks')
         || format(' died of another error instead. See `rdq-runner causes --queue %s`', first.queue),
       E'\nStill dead there of another cause, which is recovering: ' || rdq._with_noun(nullif(beside, 0), 'task', 'tasks') || '.',

@@ -303,7 +303,12 @@ begin
         else 'A cause is probably over: the tasks that were handed back no longer wait for `%s` in queue `%s`.'
       end, incident.handler, incident.queue),
       case when finding = 'taken' then E'\nAny that still wait are tried when their backoff ends.' end,
-      E'\nDead: ' || rdq._with_noun(nullif(dead, 0), 'task', 'tasks') || '. To send them: `' || command || '`'
+      E'\nDead: ' || rdq._with_noun(nullif(dead, 0), 'task', 'tasks') || '. To send them: `' || command || '`',
+      case when exists (
+        select from rdq._expired_among(array(
+          select d.task_id from rdq._cause_letters(incident.queue, incident.cause, null, most_letters) d
+        ), clock_timestamp())
+      ) then rdq._expiry_for_chat() end
     ),
     jsonb_build_object(
       'cause', incident.cause, 'message', rdq._without_paths(incident.message), 'lane', null, 'lanes', '[]'::jsonb,

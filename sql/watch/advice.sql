@@ -27,6 +27,8 @@ declare
   -- tried.
   most_patterns constant integer := 5;
   most_doubted constant integer := 50;
+  -- So many letters are checked for a deadline that has passed.
+  most_timed constant integer := 20;
   -- The advice says when an outage began only if that was at least this long ago.
   notable_span constant interval := '10 minutes';
   settings rdq.queue;
@@ -128,7 +130,11 @@ begin
       'began', case when c.began_at <= clock_timestamp() - notable_span then c.began_at end,
       'has_expired', (
         select true
-        from rdq._expired_among(array(select (l.latest).task_id from left_dead l), clock_timestamp())
+        from rdq._expired_among(array(
+          select d.task_id from unnest(prints) p (print), rdq._cause_letters(name, p.print, only_lane, most_timed) d
+          where d.reason <> 'CANCELLED' limit most_timed
+        ), clock_timestamp())
+        where c.code in ('dead', 'over')
         limit 1
       ),
       'may_have_happened', (

@@ -1,6 +1,6 @@
 begin;
 \ir ../../helpers/runs.psql
-select plan(21);
+select plan(22);
 
 savepoint empty;
 select rdq.submit('q', 'h', 'e1', give_up_at => now() + '12 hours'), pg_temp.put('_');
@@ -13,6 +13,8 @@ create temporary table preview as select * from rdq.preview_run('redrive', '{"qu
 select is(concat_ws(' ', matched, left_out, groups #> '{0,count}'), '1 {"expired": 1} 1', 'a preview counts it') from preview;
 select matches(warnings[1], '^1 is left out, because its deadline .* option expired', 'says how to send it') from preview;
 select matches(warnings[2], '^1 failed as PERMANENT', 'and leaves it out of its other warnings') from preview;
+select ok(bool_or(a.reason ~ 'the option expired'), 'so does the advice of its cause')
+from rdq.causes('{"queue": "q"}') c, rdq.cause_advice('q', c.fingerprints) a;
 select is(left_out, '{"expired": 1}', 'a run counts it') from rdq.start_run('redrive', '{"queue": "q"}');
 select is(pg_temp.start(), '_2', 'and sends the other');
 rollback to late;
