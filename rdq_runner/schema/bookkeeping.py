@@ -73,6 +73,17 @@ from (
   where c.relnamespace = to_regnamespace('rdq') and c.relkind = 'v'
 ) o"""
 
+_SEES_SUBSCRIPTIONS: Final = """
+select where has_table_privilege('pg_subscription_rel', 'select')
+  and has_any_column_privilege('pg_subscription', 'select')"""
+
+_IS_SUBSCRIBED: Final = """
+select from pg_subscription_rel r
+join pg_subscription s on s.oid = r.srsubid
+join pg_database d on d.oid = s.subdbid
+where r.srrelid in ('step'::regclass, '_yoyo_migration'::regclass)
+  and d.datname = current_database()"""
+
 
 class Bookkeeping:
     """The records, for one transaction. It creates their tables, and sets ``search_path``."""
@@ -92,7 +103,16 @@ class Bookkeeping:
         return dict(rows.fetchall())
 
     def record(self, steps: Iterable[Step]) -> None:
-        """Record steps as applied, as their files are now."""
+        """Record steps as applied, as their files are now.
+
+        A logical subscriber of the records gets them from its publisher. Its own would stop the
+        replication, so until then each migration repeats the steps, which is harmless.
+        """
+        if (
+            self._db.execute(_SEES_SUBSCRIPTIONS).rowcount
+            and self._db.execute(_IS_SUBSCRIBED).rowcount
+        ):
+            return
         for step in steps:
             self._db.execute(
                 "insert into _yoyo_migration values (%s, %s, now() at time zone 'UTC')"

@@ -201,7 +201,7 @@ class _Migration:
         if revision > REVISION or hashes.keys() - {step.id for step in steps}:
             self.report("the schema is newer than this package, and serves it too")
             return self._result(version, ())
-        pending = [step for step in steps if step.id not in hashes]
+        pending = [step for step in steps if step.id not in (*hashes, *self.applied)]
         # psql, Django and Alembic keep no records.
         records.record(present := self._present(pending))
         pending = [step for step in pending if step not in present]
