@@ -30,6 +30,7 @@ from rdq_runner.tasks.attempts import outcome_of
 from rdq_runner.tasks.calls import call, call_async
 from rdq_runner.tasks.leases import Lease
 from rdq_runner.tasks.outcomes import (
+    BEFORE_RULES,
     UNSENT,
     Committed,
     Failure,
@@ -42,6 +43,7 @@ from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.shortages import handed_back
 from rdq_runner.text import storable
 from rdq_runner.text.logs import log
+from rdq_runner.text.storable import Json
 
 CANCEL_SECONDS: Final = 2.0
 # psycopg limits each try to connect, but not the name lookup before it. The lookup needs a thread
@@ -334,7 +336,8 @@ def _failed(
     # lost, the task is completed, and this report is stale.
     is_lost = issubclass(type(_unwrapped(error)), psycopg.OperationalError)
     if outcome.error_class is None and is_lost:
-        return replace(outcome, chains=[[{"type": outcome.type}, UNSENT]], raised=None)
+        chain: Json = [{"type": outcome.type}, BEFORE_RULES, UNSENT]
+        return replace(outcome, chains=[chain], raised=None)
     return outcome
 
 

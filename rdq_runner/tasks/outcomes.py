@@ -30,6 +30,8 @@ ErrorClass = Literal["TRANSIENT", "PERMANENT", "AMBIGUOUS"]
 TIMED_OUT: Final = "rdq_runner.TimedOut"
 UNSENT: Final[Json] = {"unsent": True}
 """The last link of a chain that is a failure to connect."""
+BEFORE_RULES: Final[Json] = {"before_rules": True}
+"""A link that keeps such a failure TRANSIENT, whichever of the queue's rules matches it."""
 
 _TYPE_BYTES: Final = 255
 _MOST_CAUSES: Final = 100
@@ -45,17 +47,16 @@ class HandlerError(Exception):
     1. It is one of these three.
     2. It is an HTTP error, and the handler has ``http_errors``.
     3. The handler lists it, or a base class, in ``errors``.
-    4. A connection that broke is ``AMBIGUOUS``.
+    4. A connection that was never made is ``TRANSIENT``: it was refused, found no host or route, or
+       timed out while connecting. A connection that broke is ``AMBIGUOUS``.
     5. One of the queue's ``error_rules`` matches it.
-    6. A connection that was never made is ``TRANSIENT``: it was refused, found no host or route,
-       timed out while connecting, or the client rejected the certificate.
-    7. Anything else is ``AMBIGUOUS``, including ``TimeoutError``, ``SystemExit`` and
-       ``MemoryError``.
+    6. A certificate that the client has rejected is ``TRANSIENT``. Anything else is ``AMBIGUOUS``,
+       including ``TimeoutError``, ``SystemExit`` and ``MemoryError``.
 
     Failed connects and HTTP statuses are also recognized inside a library's exceptions and behind
     ``raise … from``. rdq cannot know what a handler or its client did before a connect failed. So
-    where ``ambiguous_attempts``, or a task's or handler's own ``max_attempts``, is 1, rule 6 gives
-    no retry. Say by one of the other rules where a retry is safe.
+    where ``ambiguous_attempts``, or a task's or handler's own ``max_attempts``, is 1, rules 4 and
+    6 give no retry. Say by one of the other rules where a retry is safe.
 
     A failure that is ``AMBIGUOUS`` only by default is *busy* if the exception, or one that it was
     raised from, says that the other side has not done the work, as a 429 or a deadlock does. That
@@ -299,7 +300,7 @@ class Failure:
             kind,
             error_class=self.error_class,
             still_running=self.still_running,
-            chains=[[{"type": kind}, UNSENT]] if self.is_unsent else None,
+            chains=[[{"type": kind}, BEFORE_RULES, UNSENT]] if self.is_unsent else None,
             error=self.error,
             notes=self.notes,
         )
@@ -420,6 +421,8 @@ def chain(error: BaseException, member: BaseException, errors: Classes) -> list[
     while (cause := links[-1].__cause__) is not None and len(links) < _MOST_CAUSES:
         links.append(cause)
     types: list[Json] = [{"type": type_name(type(link))} for link in links]
+    if _or(None, connect_errors.links, member):
+        return [*types, BEFORE_RULES, UNSENT]
     return [*types, UNSENT] if _is_unsent(member) else types
 
 

@@ -45,7 +45,7 @@ $$;
 
 -- Decides the class of an error and its causes, outermost first: by the first class or HTTP status among them,
 -- otherwise by the first of the error_rules that matches any of their types. Otherwise it is TRANSIENT if no connection
--- was made, and else AMBIGUOUS.
+-- was made, and else AMBIGUOUS. With before_rules, no rule is asked.
 create or replace function rdq._classify_chain(chain jsonb, rules jsonb) returns text
 language plpgsql stable
 as $$
@@ -61,6 +61,9 @@ begin
       return rdq._answer_class(link);
     end if;
   end loop;
+  if chain @> '[{"before_rules": true}]' then
+    rules := '[]';
+  end if;
   for place in 0 .. jsonb_array_length(rules) - 1 loop
     for depth in 0 .. last loop
       if coalesce(rdq._clip_type(chain -> depth ->> 'type'), '') like rdq._like(rules -> place ->> 'match') then

@@ -125,7 +125,13 @@ begin
   if failure ->> 'class' is not null or not failure @> '{"chains": [[{"unsent": true}]]}' then
     return false;
   end if;
-  return rdq._classify_chains(failure -> 'chains', (rdq._queue(queue)).error_rules || catch_all) = 'AMBIGUOUS';
+  return exists (
+    select
+    from jsonb_array_elements(failure -> 'chains') c (chain)
+    where rdq._classify_chain(
+      jsonb_path_query_array(c.chain, '$[*] ? (!exists(@.before_rules))'), (rdq._queue(queue)).error_rules || catch_all
+    ) <> 'TRANSIENT'
+  );
 end
 $$;
 

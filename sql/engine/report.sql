@@ -132,7 +132,8 @@ Without a `class`, `chains` may give the facts that decide it. It has an array f
 the error and its causes, outermost first, each as `{"type", "class", "status", "unsent"}`. Beside an HTTP `status`,
 give the answer''s `headers`, as an object of texts, and its `body`. rdq reads from them how long to wait, with or
 without a `class`, and keeps them as the `detail`, unless you give one. `unsent` says that no connection was made. That
-is `TRANSIENT`, but it ends a task that runs once, whose handler may have called something else first.
+is `TRANSIENT`, but it ends a task that runs once, whose handler may have called something else first. The queue''s
+`error_rules` can give it another class, unless the chain also has `before_rules`.
 
 `hints` is an array of what the exceptions of libraries carry, each as `{"status", "headers"}` or `{"codes"}`. They
 change no class and are not stored. They decide how long to wait, and whether recovery takes the failure for an outage.

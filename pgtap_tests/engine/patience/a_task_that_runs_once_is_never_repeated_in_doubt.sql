@@ -1,6 +1,6 @@
 begin;
 \ir ../../helpers/patience.psql
-select plan(21);
+select plan(24);
 
 \set refused '{"type": "Refused", "chains": [[{"type": "Refused"}, {"unsent": true}]]}'
 
@@ -58,6 +58,13 @@ select from rdq.cancel(:'holder');
 
 select from rdq.alter_queue('q', '{"error_rules": [{"match": "Refused", "class": "TRANSIENT"}]}');
 select is(pg_temp.to_the_end(pg_temp.new_task(), :'refused'), 'EXHAUSTED after 8', 'a rule can call it transient');
+
+\set first '{"chains": [[{"type": "Refused"}, {"before_rules": true}, {"unsent": true}]]}'
+select is(pg_temp.to_the_end(pg_temp.new_task(), :'first'), 'EXHAUSTED after 8', 'also one that comes before the rules');
+select from rdq.alter_queue('q', '{"error_rules": [{"match": "*", "class": "PERMANENT"}]}');
+select is(pg_temp.to_the_end(pg_temp.new_task(), :'first'), 'AMBIGUOUS after 1', 'which no other rule does');
+select from rdq.alter_queue('q', '{"ambiguous_attempts": null}');
+select is(pg_temp.to_the_end(pg_temp.new_task(), :'first'), 'EXHAUSTED after 8', 'without the 1, no rule ends it early');
 
 select * from finish();
 rollback;

@@ -20,6 +20,7 @@ import pytest
 import requests
 import sqlalchemy
 import urllib3
+from psycopg.types.json import Jsonb
 
 from rdq_runner import Ambiguous
 from rdq_runner.tasks.outcomes import describe
@@ -253,6 +254,15 @@ def test_the_handler_has_the_last_word_on_every_link(closed):
 def test_a_wrapped_group_is_unsent_if_no_member_has_connected(other, expected):
     group = ExceptionGroup("g", [ConnectionRefusedError(), other])
     assert class_of(caused(OSError("All connection attempts failed"), group)) == expected
+
+
+def test_no_rule_of_a_queue_ends_the_retries_of_a_refused_connection(db):
+    rules = [{"match": "*", "class": "PERMANENT"}]
+    db.execute("select rdq.create_queue('q', %s)", [Jsonb({"error_rules": rules})])
+    failure = Jsonb(describe(ConnectionRefusedError(), {}).document())
+    db.execute("select rdq.submit('q', 'h', 'x'::text, error => %s)", [failure])
+    ending = db.execute("select status, last_error_class from rdq.tasks").fetchall()
+    assert ending == [("PENDING", "TRANSIENT")]
 
 
 def test_an_error_of_the_server_that_quotes_a_refusal_is_not_one(db):

@@ -106,7 +106,8 @@ public final class NewTask {
   }
 
   void requireStorable() {
-    Names.check(type);
+    Names.check("queue", type.queue());
+    Names.check("handler", type.handler());
     Limits.check(options, headers);
   }
 

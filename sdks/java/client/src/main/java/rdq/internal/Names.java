@@ -1,19 +1,12 @@
 package rdq.internal;
 
 import java.util.regex.Pattern;
-import rdq.TaskType;
 
 /** Refuses at once the names that the database would refuse. */
 public final class Names {
   private static final Pattern VALID = Pattern.compile("[a-z0-9][a-z0-9._-]{0,239}");
 
   private Names() {}
-
-  /** Checks both names of a type. */
-  public static void check(TaskType<?> type) {
-    check("queue", type.queue());
-    check("handler", type.handler());
-  }
 
   /** Checks the name of a queue or handler. */
   public static void check(String what, String name) {

@@ -54,7 +54,8 @@ public final class RdqRecoverer implements ConsumerRecordRecoverer {
   /** Makes every failed record a task of this type. */
   public RdqRecoverer(Rdq rdq, TaskType<?> type) {
     this(rdq, record -> type);
-    Names.check(Objects.requireNonNull(type, "type"));
+    Names.check("queue", Objects.requireNonNull(type, "type").queue());
+    Names.check("handler", type.handler());
   }
 
   /** Lets a function choose the type of each record, for example by its topic. */
