@@ -5212,7 +5212,7 @@ $$;
 
 -- Decides the class of an error and its causes, outermost first: by the first class or HTTP status among them,
 -- otherwise by the first of the error_rules that matches any of their types. Otherwise it is TRANSIENT if no connection
--- was made, and else AMBIGUOUS.
+-- was made, and else AMBIGUOUS. With before_rules, no rule is asked.
 create or replace function rdq._classify_chain(chain jsonb, rules jsonb) returns text
 language plpgsql stable
 as $$
@@ -5228,6 +5228,9 @@ begin
       return rdq._answer_class(link);
     end if;
   end loop;
+  if chain @> '[{"before_rules": true}]' then
+    rules := '[]';
+  end if;
   for place in 0 .. jsonb_array_length(rules) - 1 loop
     for depth in 0 .. last loop
       if coalesce(rdq._clip_type(chain -> depth ->> 'type'), '') like rdq._like(rules -> place ->> 'match') then
@@ -8609,12 +8612,15 @@ declare
   -- Reads dead_event_by_end and dead_event_by_death.
   due constant uuid[] := array(
     select e.task_id
-    from (
-      select e.task_id from rdq.dead_event e where e.queue = name and e.state = 'HELD' and e.held_until <= moment
-      union all
+    from ((
+      select e.task_id from rdq.dead_event e
+      where e.queue = name and e.state = 'HELD' and e.held_until <= moment
+      order by e.held_until
+    ) union all (
       select e.task_id from rdq.dead_event e
       where e.queue = name and e.state = 'HELD' and e.dead_at < oldest and (e.held_until > moment) is true
-    ) e
+      order by e.dead_at
+    )) e
     where (select true from rdq.lease l where l.task_id = e.task_id) is null and not rdq._is_out(e.task_id)
     limit most
   );
@@ -9145,7 +9151,13 @@ begin
   if failure ->> 'class' is not null or not failure @> '{"chains": [[{"unsent": true}]]}' then
     return false;
   end if;
-  return rdq._classify_chains(failure -> 'chains', (rdq._queue(queue)).error_rules || catch_all) = 'AMBIGUOUS';
+  return exists (
+    select
+    from jsonb_array_elements(failure -> 'chains') c (chain)
+    where rdq._classify_chain(
+      jsonb_path_query_array(c.chain, '$[*] ? (!exists(@.before_rules))'), (rdq._queue(queue)).error_rules || catch_all
+    ) <> 'TRANSIENT'
+  );
 end
 $$;
 
@@ -16203,7 +16215,8 @@ Without a `class`, `chains` may give the facts that decide it. It has an array f
 the error and its causes, outermost first, each as `{"type", "class", "status", "unsent"}`. Beside an HTTP `status`,
 give the answer''s `headers`, as an object of texts, and its `body`. rdq reads from them how long to wait, with or
 without a `class`, and keeps them as the `detail`, unless you give one. `unsent` says that no connection was made. That
-is `TRANSIENT`, but it ends a task that runs once, whose handler may have called something else first.
+is `TRANSIENT`, but it ends a task that runs once, whose handler may have called something else first. The queue''s
+`error_rules` can give it another class, unless the chain also has `before_rules`.
 
 `hints` is an array of what the exceptions of libraries carry, each as `{"status", "headers"}` or `{"codes"}`. They
 change no class and are not stored. They decide how long to wait, and whether recovery takes the failure for an outage.
@@ -29228,6 +29241,11 @@ create or replace function rdq._success_in_words(queue text) returns text
 language sql stable
 return case when rdq._returns(queue) then 'sent back, and none returned' else 'delivered' end;
 
+-- Returns the line that follows the command of an event, if some of its letters have expired.
+create or replace function rdq._expiry_for_chat() returns text
+language sql immutable
+return E'\nIt leaves out those whose deadline has passed, unless you add `--expired`.';
+
 -- Tells whether the incident's lane is strict and is blocked by one of the incident's dead letters, with tasks waiting
 -- behind that letter.
 create or replace function rdq._blocks_lane(incident rdq.incident_record) returns boolean
@@ -29386,9 +29404,7 @@ begin
       case when s.dead = 0 then ' They need no redrive. To send them sooner: `' else ' To send them: `' end
         || command || '`',
       case when command is not null and s.is_in_doubt then E'\nSome of their attempts may have taken effect.' end,
-      case when command is not null and s.has_expired then
-        E'\nIt leaves out those whose deadline has passed, unless you add `--expired`.'
-      end,
+      case when command is not null and s.has_expired then rdq._expiry_for_chat() end,
       E'\n' || rdq._with_noun(nullif(s.lost, 0), 'task', 'tasks')
         || format(' died of another error instead. See `rdq-runner causes --queue %s`', first.queue),
       E'\nStill dead there of another cause, which is recovering: ' || rdq._with_noun(nullif(beside, 0), 'task', 'tasks') || '.',
@@ -30331,7 +30347,12 @@ begin
         else 'A cause is probably over: the tasks that were handed back no longer wait for `%s` in queue `%s`.'
       end, incident.handler, incident.queue),
       case when finding = 'taken' then E'\nAny that still wait are tried when their backoff ends.' end,
-      E'\nDead: ' || rdq._with_noun(nullif(dead, 0), 'task', 'tasks') || '. To send them: `' || command || '`'
+      E'\nDead: ' || rdq._with_noun(nullif(dead, 0), 'task', 'tasks') || '. To send them: `' || command || '`',
+      case when exists (
+        select from rdq._expired_among(array(
+          select d.task_id from rdq._cause_letters(incident.queue, incident.cause, null, most_letters) d
+        ), clock_timestamp())
+      ) then rdq._expiry_for_chat() end
     ),
     jsonb_build_object(
       'cause', incident.cause, 'message', rdq._without_paths(incident.message), 'lane', null, 'lanes', '[]'::jsonb,
@@ -48919,6 +48940,8 @@ declare
   -- tried.
   most_patterns constant integer := 5;
   most_doubted constant integer := 50;
+  -- So many letters are checked for a deadline that has passed.
+  most_timed constant integer := 20;
   -- The advice says when an outage began only if that was at least this long ago.
   notable_span constant interval := '10 minutes';
   settings rdq.queue;
@@ -49020,7 +49043,11 @@ begin
       'began', case when c.began_at <= clock_timestamp() - notable_span then c.began_at end,
       'has_expired', (
         select true
-        from rdq._expired_among(array(select (l.latest).task_id from left_dead l), clock_timestamp())
+        from rdq._expired_among(array(
+          select d.task_id from unnest(prints) p (print), rdq._cause_letters(name, p.print, only_lane, most_timed) d
+          where d.reason <> 'CANCELLED' limit most_timed
+        ), clock_timestamp())
+        where c.code in ('dead', 'over')
         limit 1
       ),
       'may_have_happened', (
