@@ -282,6 +282,8 @@ end;
 --   the 5th TRANSIENT failure       EXHAUSTED
 --   the 2nd AMBIGUOUS failure       AMBIGUOUS
 --   the 3rd expired lease in a row  VANISHED
+--
+-- once_verdict is that of _once_verdict().
 create or replace function rdq._verdict(
   outcome text,
   error_class text,
@@ -292,7 +294,8 @@ create or replace function rdq._verdict(
   vanished bigint,
   vanish_limit integer,
   next_at timestamptz,
-  give_up_at timestamptz
+  give_up_at timestamptz,
+  once_verdict text default null
 ) returns text
 language sql immutable parallel safe
 return case
@@ -302,7 +305,7 @@ return case
   when error_class = 'AMBIGUOUS' and ambiguous >= ambiguous_attempts then 'AMBIGUOUS'
   when spent >= max_attempts and outcome = 'RELEASED' then 'UNROUTABLE'
   when spent >= max_attempts then 'EXHAUSTED'
-  when next_at > give_up_at then 'DEADLINE'
+  else coalesce(once_verdict, case when next_at > give_up_at then 'DEADLINE' end)
 end;
 
 -- Predicts _verdict(): returns one row with the number of attempts at which a task will die, and the dead reason, if

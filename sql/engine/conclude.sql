@@ -164,22 +164,20 @@ begin
         when this.is_snooze then
           rdq._snooze_verdict(rdq._counted_snoozes(ending.detail), ending.not_before, ending.give_up_at)
         -- _verdict() reads ambiguous only if this attempt counts as such, and vanished only if this lease has expired.
-        else coalesce(
-          rdq._verdict(
-            outcome => ending.outcome,
-            error_class => this.counted_class,
-            spent => this.spent,
-            max_attempts => (task.policy).max_attempts,
-            ambiguous => tally.ambiguous + (ending.started_at is not null)::integer,
-            ambiguous_attempts => (task.policy).ambiguous_attempts,
-            vanished => tally.vanished + 1,
-            -- A reclaim has marked the task as a mere suspect (suspect.sql). Another task may have crashed the worker,
-            -- so ignore vanish_limit; only max_attempts applies.
-            vanish_limit => case when ending.detail ? 'suspect' then no_limit else (task.policy).vanish_limit end,
-            next_at => retry.due_at,
-            give_up_at => ending.give_up_at
-          ),
-          rdq._once_verdict(
+        else rdq._verdict(
+          outcome => ending.outcome,
+          error_class => this.counted_class,
+          spent => this.spent,
+          max_attempts => (task.policy).max_attempts,
+          ambiguous => tally.ambiguous + (ending.started_at is not null)::integer,
+          ambiguous_attempts => (task.policy).ambiguous_attempts,
+          vanished => tally.vanished + 1,
+          -- A reclaim has marked the task as a mere suspect (suspect.sql). Another task may have crashed the worker, so
+          -- ignore vanish_limit; only max_attempts applies.
+          vanish_limit => case when ending.detail ? 'suspect' then no_limit else (task.policy).vanish_limit end,
+          next_at => retry.due_at,
+          give_up_at => ending.give_up_at,
+          once_verdict => rdq._once_verdict(
             rdq._runs_once(task.policy, task.handler, task.max_attempts),
             ending.outcome, this.error_class, ending.error_type, ending.detail
           )

@@ -4,7 +4,7 @@ begin;
 select plan(8);
 
 select rdq.create_queue(q.name) from unnest('{old,new}'::text[]) q (name);
-select rdq.submit('old', 'h', 'x', dedupe_key => 'k', error => '{"class": "TRANSIENT"}', max_attempts => 1) as id \gset
+select rdq.submit('old', 'h', 'x', dedupe_key => 'k', error => '{"class": "TRANSIENT"}') as id \gset
 select rdq.cancel(:'id');
 select rdq.submit('old', 'h', 'x', dedupe_key => 'k');
 create function pg_temp.warned_of_a_key(to_queue text) returns boolean

@@ -113,6 +113,9 @@ class Lanes(Producers, Resuming, Operators):
     def redrive_a_lane(self, queue: str, lane: str, out_of_order: bool) -> None:
         dead = [task for task in self.model.in_lane(queue, lane) if task.status == "DEAD"]
         dead = [task for task in dead if task.dead_reason != "CANCELLED"]
+        start = Window(*[self.database.now()] * 2)
+        expired = sum(task.has_expired(start) for task in dead)
+        dead = [task for task in dead if not task.has_expired(start)]
         letters = [t for t in dead if out_of_order or not self.model.out_of_order(t, queue)]
         options = Jsonb({"slow_start": False, "out_of_order": out_of_order})
         request = ("redrive", selection(queue=queue, lane=lane, states="dead"), options, ALL)
@@ -121,5 +124,6 @@ class Lanes(Producers, Resuming, Operators):
             return
         [row], now = self.database.timed(START, *request)
         passed = len(dead) - len(letters)
-        assert row[-1] == ({"out_of_order": passed} if passed else {})
+        left_out = {"out_of_order": passed, "expired": expired}
+        assert row[-1] == {reason: count for reason, count in left_out.items() if count}
         self.check_redrive(row, letters, queue, now, 0 if self.model.queues[queue].paused else None)

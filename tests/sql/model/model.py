@@ -173,14 +173,17 @@ class Task:
     def withdrawn(self) -> bool:
         return self.withdrawn_in == self.life
 
+    def runs_once(self, settings: Settings) -> bool:
+        return 1 in (settings.ambiguous_attempts, self.max_attempts)
+
     def doubt(self, settings: Settings) -> str | None:
-        """Return why a person must look at it although it is withdrawn."""
+        """Return why only a person may start it again, and must look at it if it is withdrawn."""
         reasons = [
             attempt.error_class or "VANISHED"
             for attempt in self.of_this_life()
             if attempt.error_class == "AMBIGUOUS" or attempt.outcome == "LEASE_EXPIRED"
         ]
-        return reasons[-1] if reasons and settings.ambiguous_attempts == 1 else None
+        return reasons[-1] if reasons and self.runs_once(settings) else None
 
     @property
     def without_span(self) -> bool:
@@ -243,7 +246,7 @@ class Task:
     def runnable(self, settings: Settings, now: Window) -> bool:
         """Whether a claim runs it, and does not bury it."""
         in_time = self.give_up is None or self.give_up.low > now.high
-        return in_time and self.spent(settings) < self.budget(settings)
+        return in_time and self.spent(settings) < self.budget(settings) and not self.doubt(settings)
 
     def starts_after(self, start: Window) -> bool:
         """Whether it still waits for a first start that is later than this."""
@@ -318,13 +321,14 @@ class Task:
         most = min(settings.vanish_limit, budget)
         if attempt.outcome == "LEASE_EXPIRED" and self.vanished() >= most:
             return "VANISHED"
-        # A submitted failure is not counted, but a limit of 1 allows no repeat at all.
-        ambiguous = max(self.ambiguous(), 1)
-        if attempt.error_class == "AMBIGUOUS" and ambiguous >= settings.ambiguous_attempts:
+        if attempt.submitted:
+            return self.doubt(settings) or ("EXHAUSTED" if self.max_attempts == 1 else None)
+        if attempt.error_class == "AMBIGUOUS" and self.ambiguous() >= settings.ambiguous_attempts:
             return "AMBIGUOUS"
         if self.spent(settings) >= budget:
             return "UNROUTABLE" if attempt.outcome == "RELEASED" else "EXHAUSTED"
-        return None
+        has_vanished = attempt.outcome == "LEASE_EXPIRED"
+        return "VANISHED" if has_vanished and self.runs_once(settings) else None
 
     def _let_go(self) -> None:
         self.due = self.token = self.expires = self.ended = self.dead_reason = None

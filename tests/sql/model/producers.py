@@ -87,8 +87,8 @@ class Producers(World):
         )
         settings = self.model.queues[queue]
         error_class = None if error is None else error.get("class", "AMBIGUOUS")
-        may_join = (error_class, settings.ambiguous_attempts) != ("AMBIGUOUS", 1)
         task = Task(task_id, queue, key, max_attempts, give_up, lane=lane, first_start=run_at)
+        may_join = error_class != "AMBIGUOUS" or not task.runs_once(settings)
         if may_join and (holders := self.model.holders(queue, task, now)):
             assert task_id in [holder.id for holder in holders]
             return

@@ -104,7 +104,8 @@ class Workers(World):
             assert task in self.model.ready(task.queue, now)
             assert not task.runnable(self.model.settings(task), now)
             too_late = task.give_up is not None and task.give_up.low <= now.high
-            task.bury("DEADLINE" if too_late else "EXHAUSTED", now)
+            unfit = task.doubt(self.model.settings(task)) or "EXHAUSTED"
+            task.bury("DEADLINE" if too_late else unfit, now)
             # The claim had taken it before it found that out.
             self.model.lanes[task.queue, task.lane].spend(now)
         for task in parked:
