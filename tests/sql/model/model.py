@@ -404,7 +404,9 @@ class Model:
         """Return how many tasks are taken, and how many may be running."""
         keyed = [t for t in self.tasks.values() if (t.queue, t.key) == (queue, key)]
         stopping = {place.task_id for place in self.places.values() if place.queue == queue}
-        running = [t for t in keyed if t.status == "IN_FLIGHT" or t.id in stopping]
+        # A handler runs on in this queue, even if a redrive has moved its task.
+        running = {t.id for t in self.tasks.values() if t.key == key and t.id in stopping}
+        running |= {t.id for t in keyed if t.status == "IN_FLIGHT"}
         taken = [t for t in keyed if t.status == "PENDING" or self.blocks(t)]
         letters = [t for t in keyed if t not in taken and t.dead_reason not in (None, "CANCELLED")]
         for task in keyed:
