@@ -6,7 +6,6 @@ The database sees them only when the call has failed, and could then not store i
 import json
 import re
 from collections.abc import Iterator, Mapping
-from datetime import datetime
 from typing import Any, Final
 
 _MOST_ATTEMPTS: Final = 10_000
@@ -44,9 +43,6 @@ def _faults(fields: Mapping[str, Any]) -> Iterator[str]:
             yield f"{name} has {size} bytes; give 1 to {_MOST_KEY_BYTES}, or None"
     if not (isinstance(kind := fields["content_type"], str) and _CONTENT_TYPE.fullmatch(kind)):
         yield "content_type is not valid; give a media type such as application/json"
-    start, end = fields["run_at"], fields["give_up_at"]
-    if start and end and datetime.fromisoformat(start) > datetime.fromisoformat(end):
-        yield f"the task could never run: its start ({start}) is later than give_up_at ({end})"
     if fields["headers"]:
         yield from _faults_of_headers(fields["headers"])
 

@@ -94,7 +94,7 @@ func TestAGuardRefusesBeforeTheCallWhatTheDatabaseWouldRefuseAfterIt(t *testing.
 	all := []rdq.Submission{{Payload: rdq.Raw{Handler: "charge", ContentType: "text/ü"}}}
 	for _, opts := range []rdq.SubmitOpts{
 		{ID: "order-42"}, {MaxAttempts: -1}, {MaxAttempts: 10_001}, {DedupeKey: long}, {Lane: long},
-		{HandlerVersion: long[:241]}, {RunAt: soon.Add(time.Hour), GiveUpAt: soon}, {Delay: 2 * time.Hour, GiveUpAt: soon},
+		{HandlerVersion: long[:241]},
 		{Headers: map[string]string{"rdq.own": ""}}, {Headers: headersOf(16_385)},
 	} {
 		all = append(all, rdq.Submission{Payload: Charge{}, Opts: &opts})
@@ -110,7 +110,7 @@ func TestAGuardRefusesBeforeTheCallWhatTheDatabaseWouldRefuseAfterIt(t *testing.
 	}
 	b.ok(b.guardFailure(b.ctx, Charge{}, &rdq.SubmitOpts{
 		ID: "{" + strings.ReplaceAll(rdqtest.NewTask(0).ID, "-", "") + "}", MaxAttempts: 10_000, DedupeKey: long[1:], Lane: long[1:],
-		HandlerVersion: strings.Repeat("ü", 240), RunAt: soon, GiveUpAt: soon, Headers: headersOf(16_384),
+		HandlerVersion: strings.Repeat("ü", 240), RunAt: soon.Add(time.Hour), GiveUpAt: soon, Headers: headersOf(16_384),
 	}))
 	equal(t, b.tasks(), 1)
 }

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"regexp"
 	"strings"
-	"time"
 	"unicode/utf8"
 )
 
@@ -40,7 +39,6 @@ func (t encoded) checkStorable() error {
 			return invalid("the options cannot be encoded: %v", err)
 		}
 	}
-	isLate := o.RunAt.After(o.GiveUpAt) || t.delay != 0 && time.Now().Add(t.delay).After(o.GiveUpAt)
 	switch {
 	case o.ID != "" && !validID.MatchString(o.ID):
 		return invalid("the ID is not a UUID; derive one from your id")
@@ -52,8 +50,6 @@ func (t encoded) checkStorable() error {
 		return invalid("the HandlerVersion has more than %d characters", mostVersionRunes)
 	case !validContentType.MatchString(t.contentType):
 		return invalid("the ContentType is no media type")
-	case isLate && !o.GiveUpAt.IsZero():
-		return invalid("RunAt or Delay ends after GiveUpAt, so the task could never run")
 	}
 	return cmp.Or(checkName("queue", t.queue), checkName("kind", t.handler), checkHeaders(o.Headers))
 }

@@ -223,8 +223,8 @@ begin
     end if;
     if failed_tickets is not null then
       perform rdq._fail_submitted(
-        failed_tickets, failed_handlers, failed_max_attempts, failed_error_numbers, errors,
-        taken_keys => new_key_holders
+        failed_tickets, failed_handlers, failed_error_numbers, errors,
+        taken_keys => new_key_holders, own_max_attempts => failed_max_attempts
       );
     end if;
 

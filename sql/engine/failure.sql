@@ -136,8 +136,9 @@ end
 $$;
 
 -- Tells whether the work of a submitted failure may have been done, and its task runs once.
-create or replace function rdq._awaits_a_person(error jsonb, queue text, handler text, max_attempts integer)
-returns boolean
+create or replace function rdq._awaits_a_person(
+  error jsonb, queue text, handler text, max_attempts integer default null
+) returns boolean
 language plpgsql stable
 as $$
 declare

@@ -14,15 +14,16 @@
 -- _conclude() does this job for the failures of workers. It reads each task and its history, which would make
 -- serializable submits abort each other. So all that is known of a task comes here in the arguments.
 
--- Records attempt 1 of new tasks of one queue, and writes their tickets. The first four arrays have an element for
--- each task, whose error is errors[number]. taken_keys are the ids of the tasks that have just taken a dedupe key.
+-- Records attempt 1 of new tasks of one queue, and writes their tickets. All arrays but errors and taken_keys have an
+-- element for each task, whose error is errors[number]. taken_keys are the ids of the tasks that have just taken a
+-- dedupe key.
 create or replace function rdq._fail_submitted(
   tickets rdq._ticket[],
   handlers text[],
-  own_max_attempts integer[],
   numbers integer[],
   errors jsonb[],
-  taken_keys uuid[]
+  taken_keys uuid[],
+  own_max_attempts integer[] default null
 ) returns void
 language plpgsql
 -- Runs with the settings of _admit().

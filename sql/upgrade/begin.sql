@@ -6,7 +6,8 @@
 --   steps only add       A step is a file of migrations/. It creates tables, or alters one table, or builds indexes.
 --                        The functions of the last release work on the result, so "rdq-runner migrate" commits each
 --                        step by itself. No column is dropped, because that would stop a logical subscriber.
---   the protocol stays   A function that these clients call keeps its parameters and result, and is replaced in place.
+--   the protocol stays   A function that these clients call keeps its result, and gains only parameters with
+--                        defaults, as a last resort: a call in the instant of the commit may then need a repeat.
 --                        Any other may change or go: prune.sql drops its old form in the same transaction.
 --   old calls finish     A call that began before the commit may call new private functions after it. So a private
 --                        function that these clients reach keeps its parameters, result and meaning too, or gets a new

@@ -51,11 +51,9 @@ export function checkStorable(options: object, contentType: string): void {
 function checkTimes({ run_at, give_up_at, delay }: Sent): void {
   const timeOf = (text: Sent["run_at"]) => (text === undefined || text === null ? undefined : Date.parse(text));
   const starts = [timeOf(run_at), delay === undefined ? undefined : Date.now() + delay * 1000];
-  const deadline = timeOf(give_up_at) ?? LATEST;
+  const deadline = timeOf(give_up_at);
   const isUsable = (time = EARLIEST) => time >= EARLIEST && time <= LATEST;
   need([...starts, deadline].every(isUsable), "runAt, delayMs or giveUpAt is not within the years 1 to 9999");
-  const isInTime = (start = EARLIEST) => start <= deadline;
-  need(starts.every(isInTime), "runAt or delayMs ends after giveUpAt, so the task could never run");
 }
 
 function checkHeaders(headers: Record<string, unknown>): void {

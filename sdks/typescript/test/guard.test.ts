@@ -58,8 +58,6 @@ test("a guard refuses before the call what the database would refuse after it", 
     ...[{ "rdq.own": "" }, { a: 1 as never }, { "\0": "" }, headersOf(16_385)].map((headers) => ({ headers })),
     { handlerVersion: long.slice(0, 241) },
     { contentType: "" },
-    { runAt: soon, giveUpAt: new Date() },
-    { delayMs: 2 * HOUR_MS, giveUpAt: soon },
     { giveUpAt: new Date(Date.now() * 1000) },
   ];
   for (const options of wrong) {
@@ -73,7 +71,7 @@ test("a guard refuses before the call what the database would refuse after it", 
     lane: long.slice(1),
     handlerVersion: "💳".repeat(240),
     runAt: soon,
-    giveUpAt: soon,
+    giveUpAt: new Date(),
     headers: headersOf(16_384),
   });
   assert.equal(stored?.outcome, "new");

@@ -110,6 +110,20 @@ test("a handler that takes no signal and swallows the refusal of its completion 
   assert.deepEqual(await outcomes(id), ["RELEASED"]);
 });
 
+test("a handler that returns at a signal which middleware has lent it is released", async (t) => {
+  const type = await newType();
+  const { id } = await rdq.submit(type, 0);
+  let graceEnds: Promise<unknown> | undefined;
+  const worker = newWorker()
+    .use((_, { signal }, next) => ((graceEnds = once(signal, "abort")), next()))
+    .handle(type, () => graceEnds);
+  const stop = start(t, worker);
+  await until(() => graceEnds !== undefined);
+  await stop();
+  await until(async () => (await outcomes(id)).length > 0);
+  assert.deepEqual(await outcomes(id), ["RELEASED"]);
+});
+
 test("a shutdown buries a call that must not be repeated only if it had begun", async (t) => {
   const type = await newType<string>();
   const [begun, waited] = [await rdq.submit(type, "begins"), await rdq.submit(type, "waits")];

@@ -475,7 +475,7 @@ def test_a_guard_refuses_before_the_call_just_what_the_database_would(
             options: Any = {"delay": 1, name: value}
             calls: list[str] = []
             try:
-                submit(db, "payments", "h", "x", **options)
+                submit(db, "payments", "h", "x", error=TimeoutError(), **options)
             except psycopg.Error, UnicodeError:
                 for way in ways(options):
                     with pytest.raises(ValueError, match=name):

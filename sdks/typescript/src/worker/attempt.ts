@@ -254,10 +254,10 @@ export class Attempt {
 
   /**
    * Many handlers answer an abort by returning, with their work half done. So may middleware, in place of calling the
-   * handler or passing its error on.
+   * handler or passing its error on. After `signal` no return counts, since middleware may have lent that to the handler.
    */
   #isCutShort(): boolean {
-    return this.#hasRefused || (!this.#hasFinished && (this.#soft.isSeen || this.#hard.isSeen));
+    return this.#hasRefused || this.#wasInterrupted() || (!this.#hasFinished && this.#soft.isSeen);
   }
 
   #wasInterrupted(): boolean {

@@ -48,20 +48,20 @@ final class Limits {
   }
 
   private static void checkTimes(Map<String, Object> options) {
-    Instant deadline = (Instant) options.getOrDefault("give_up_at", LAST_TIME);
-    require(isUsable(deadline, LAST_TIME), "giveUpAt must be in the years 1 to 9999");
-    if (options.get("run_at") instanceof Instant start) {
-      require(isUsable(start, deadline), "runAt must be in the years 1 to 9999, and not after giveUpAt");
+    for (var option : Map.of("give_up_at", "giveUpAt", "run_at", "runAt").entrySet()) {
+      if (options.get(option.getKey()) instanceof Instant time) {
+        require(isUsable(time), option.getValue() + " must be in the years 1 to 9999");
+      }
     }
     if (options.get("delay") instanceof Double seconds) {
       // The cast cannot overflow, and ofEpochMilli takes every long.
       Instant start = Instant.ofEpochMilli((long) (System.currentTimeMillis() + seconds * 1e3));
-      require(isUsable(start, deadline), "delay must end in the years 1 to 9999, and not after giveUpAt");
+      require(isUsable(start), "delay must end in the years 1 to 9999");
     }
   }
 
-  private static boolean isUsable(Instant time, Instant last) {
-    return !time.isBefore(FIRST_TIME) && !time.isAfter(last);
+  private static boolean isUsable(Instant time) {
+    return !time.isBefore(FIRST_TIME) && !time.isAfter(LAST_TIME);
   }
 
   private static void require(boolean condition, String complaint) {

@@ -84,8 +84,8 @@ class GuardTest extends DatabaseTest {
       for (NewTask wrong : List.of(task.maxAttempts(0), task.maxAttempts(10_001), task.dedupeKey(""), task.lane(""),
           task.dedupeKey("ü".repeat(32_769)), task.lane("x".repeat(65_537)), task.handlerVersion("v".repeat(241)),
           task.contentType(""), task.contentType("tëxt"), task.runAt(Instant.MAX), task.runAt(Instant.MIN),
-          task.giveUpAt(Instant.MAX), task.runAt(soon.plusSeconds(1)).giveUpAt(soon),
-          task.delay(ChronoUnit.FOREVER.getDuration()), task.delay(Duration.ofDays(1)).giveUpAt(soon),
+          task.giveUpAt(Instant.MAX),
+          task.delay(ChronoUnit.FOREVER.getDuration()),
           task.header("rdq.own", ""), task.header("a", "x".repeat(16_376)))) {
         assertThrows(RdqException.class, () -> rdq.submit(wrong));
         assertThrows(IllegalArgumentException.class, () -> rdq.guard(wrong, never));
@@ -94,7 +94,7 @@ class GuardTest extends DatabaseTest {
     }
     assertThrows(IllegalArgumentException.class, () -> rdq.withTracing(headers -> headers.put("a", null)).guard(task, never));
     rdq.guard(task.maxAttempts(10_000).dedupeKey("ü".repeat(32_768)).lane("x".repeat(65_536)).handlerVersion("💳".repeat(240))
-        .runAt(soon).giveUpAt(soon).delay(Duration.ZERO).header("a", "x".repeat(16_375)), FAIL);
+        .runAt(soon.plusSeconds(1)).giveUpAt(soon).delay(Duration.ZERO).header("a", "x".repeat(16_375)), FAIL);
     assertEquals(1, tasks().size());
   }
 
