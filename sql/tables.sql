@@ -901,7 +901,8 @@ create table rdq.dead_event (
   queue text collate "C" not null,
   life integer not null,
   state text collate "C" not null,
-  -- The last three are null once the event was sent. key_hash is that of rdq.key_end.
+  -- The last three are null once the event was sent. key_hash is that of rdq.key_end. An event that waits with a later
+  -- letter of its key has the times of that one.
   dead_at timestamptz,
   held_until timestamptz,
   key_hash bytea,
@@ -1167,6 +1168,7 @@ create table rdq.key_end (
   at timestamptz not null,
   id uuid not null default gen_random_uuid(),
   -- Eight bytes of the key's hash, and eight of the handler's. A row of 0.8.0 lacks those, and counts for all handlers.
+  -- One more byte marks a note of _drop_superseded_events().
   key_hash bytea not null,
   -- That of the task.
   created_at timestamptz not null,

@@ -159,8 +159,8 @@ begin
       case when latest.is_snooze and latest.extra is null and (t.letter).task_id is null then 'no_failure' end,
       rdq._recovery_exclusion(
         t.policy, t.letter, t.failure, is_recent => t.since >= oldest, is_late => t.give_up_at <= moment,
-        may_have_happened =>
-          (t.policy).ambiguous_attempts = 1 and rdq._once_verdict_of_life(t.id, t.life) is not null
+        may_have_happened => (t.policy).ambiguous_attempts = 1
+          and (rdq._is_reason_of_doubt((t.letter).reason) or rdq._once_verdict_of_life(t.id, t.life) is not null)
       ),
       case
         when t.may_be_stale and rdq._is_superseded(t.id) then 'superseded'

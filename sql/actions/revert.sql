@@ -2,7 +2,8 @@
 --
 -- rdq.redriven keeps the row that each task had in rdq.dead. A task that has not run yet gets that row back, which is
 -- not counted or announced as a death. A task that has failed again and waits for a retry becomes a new dead letter,
--- with that failure as its cause. If the redrive has edited payloads, the old ones come from the audit.
+-- with that failure as its cause. It gets no second event of on_dead, and stays with a person if it was in doubt or has
+-- had its event. If the redrive has edited payloads, the old ones come from the audit.
 
 create or replace function rdq.revert_run(run_id uuid, reason text default null)
 returns table (reverted bigint, skipped bigint, skipped_why jsonb, summary text)
@@ -118,6 +119,7 @@ declare
   queues text[];
   unrun rdq.redriven[];
   deaths rdq.dead[];
+  old_letters rdq.dead[];
   backoffs rdq._ticket[];
   untouched uuid[];
   unedited uuid[];
@@ -156,7 +158,10 @@ begin
     else
       -- The new dead letter gets the reason of the old one. A redrive of an earlier release did not keep the old
       -- letter, so the reason is then derived from the last error class.
+      -- A ban comes first, because only the reason carries it into this life.
+      old_letters := old_letters || (task.sent).letter;
       deaths := deaths || rdq._new_death(task.id, task.queue, (task.sent).life, coalesce(
+        case when (task.sent).letter.reason <> 'CANCELLED' then rdq._ban(task.id, (task.sent).letter.life) end,
         (task.sent).letter.reason, case (select a.error_class from rdq.attempt a where a.task_id = task.id order by a.attempt_no desc limit 1)
           when 'PERMANENT' then 'PERMANENT' else 'EXHAUSTED'
         end
@@ -167,6 +172,7 @@ begin
   delete from rdq.due d where d.task_id = any (untouched || array(select x.task_id from unnest(deaths) x));
   update rdq.redriven o set outcome = 'CANCELLED' where o.task_id = any (untouched) and (o.redrive_id = run.run_id and o.outcome is null) is true;
   perform rdq._schedule(backoffs, ahead => '0') where backoffs is not null;
+  perform rdq._carry_dead_events(deaths, old_letters) where deaths is not null;
   perform rdq._bury(deaths) where deaths is not null;
   perform rdq._put_back_letters(run, unrun) where unrun is not null;
   return query

@@ -116,7 +116,7 @@ begin
         ((run.left_out -> 'out_of_order')::bigint, null,
           '{is|are} left out, because {its|their} strict lane has gone on: to send {it|them} anyway, allow a redrive out of order'),
         (case when run.to_queue is null and rdq._takes_parked(run) then p.followed end, null,
-          '{has|have} parked letters behind {it|them}, which will follow'),
+          '{has|have} parked letters behind {it|them}, which will follow even if they have had their on_dead event'),
         (c.permanent, null,
           'failed as PERMANENT: {it|they} will die again unless the code, the service that it calls or the payload has changed'),
         (c.ambiguous, null, 'failed as AMBIGUOUS: {its|their} work may have been done already, and a redrive may do it again'),

@@ -33,8 +33,9 @@ $$;
 --   complete  with fingerprint, handler, lane and error, for a task that is dead on arrival and holds no dedupe key
 --
 -- A caller sets blocks to false, in all deaths or in none, if the letters must not block their lanes. _withdraw() does
--- that, and so does the submit of a call that its caller has cancelled (cancelled_call.sql).
-create or replace function rdq._bury(deaths rdq.dead[]) returns void
+-- that, and so does the submit of a call that its caller has cancelled (cancelled_call.sql). Such calls
+-- come with one handler and one own_max_attempts, because a serializable submit must not read rdq.task.
+create or replace function rdq._bury(deaths rdq.dead[], own_max_attempts integer default null) returns void
 language plpgsql
 set enable_seqscan = off
 set enable_nestloop = on
@@ -227,7 +228,7 @@ begin
   -- 6. Announce the deaths: with NOTIFY rdq_dead if the queue has notify, and as events if it has on_dead, which may
   -- be held (dead_event.sql). A queue that has had on_dead may still have rows there, which these deaths outdate.
   -- Deaths that block nothing and hold no key may be a batch of cancelled calls, for which the first one stands.
-  if blocks_nothing and keyed_ids is null and rdq._is_silent_cancelled_call(deaths[1]) then
+  if blocks_nothing and keyed_ids is null and rdq._is_silent_cancelled_call(deaths[1], own_max_attempts) then
     return;
   end if;
   if has_on_dead then
@@ -253,14 +254,17 @@ end
 $$;
 
 -- Tells whether a death is that of a cancelled call, and needs no announcement. Such a call may have had its effect. So
--- it is announced if its handler runs once, which leaves each such doubt to a person.
-create or replace function rdq._is_silent_cancelled_call(death rdq.dead) returns boolean
+-- it is announced if it runs once, which leaves each such doubt to a person.
+create or replace function rdq._is_silent_cancelled_call(death rdq.dead, own_max_attempts integer default null)
+returns boolean
 language plpgsql stable
 -- Runs with the settings of _bury().
 as $$
 begin
   if death.error_type = rdq._cancelled_call_type() then
-    return not rdq._runs_once(rdq._handler_policy(death.queue, death.handler), death.handler, max_attempts => null);
+    return not rdq._runs_once(
+      rdq._handler_policy(death.queue, death.handler, own_max_attempts), death.handler, own_max_attempts
+    );
   end if;
   return false;
 end

@@ -8,12 +8,13 @@
 --   UNKNOWN   recovery has taken a letter without a row: one that died before on_dead was set, or before this table
 --             was there. Its event may have been sent, so it gets none in this life
 --
--- A withdrawal or a superseding success deletes a HELD row, and each new death replaces the row. A row says nothing
--- about a letter in another queue, to which a redrive has moved its task. Queues without on_dead have no rows.
+-- A withdrawal or a superseding success deletes a HELD row. Each new death replaces the row, unless it is SENT or
+-- UNKNOWN for that very life. A row says nothing about a letter in another queue, to which a redrive has moved its
+-- task. Queues without on_dead have no rows.
 --
 -- Locks. Whoever sends an event has locked the letter's ticket, and so has recovery before it reads the state. So only
--- one of them gets the letter. A row is written after its ticket was locked, except by a superseding success, which
--- skips what is locked.
+-- one of them gets the letter. A row is written after its ticket was locked. A superseding success waits for neither:
+-- if one is locked, it leaves a note in rdq.key_end, which the sender reads.
 
 -- Sends or holds the events of tasks that _bury() has just buried and counted.
 create or replace function rdq._tell_deaths(task_ids uuid[]) returns void
@@ -28,7 +29,7 @@ begin
   from unnest(task_ids) with ordinality as i (id, place)
   cross join lateral (select d as letter from rdq.dead d where d.task_id = i.id limit 1) d
   where (select t.headers ? 'rdq.event' from rdq.task t where t.id = i.id) is not true and (
-    select (e.state, e.queue, e.life) = ('UNKNOWN', (d.letter).queue, (d.letter).life)
+    select e.state in ('SENT', 'UNKNOWN') and (e.queue, e.life) = ((d.letter).queue, (d.letter).life)
     from rdq.dead_event e
     where e.task_id = i.id
   ) is not true;
@@ -159,7 +160,7 @@ declare
   );
 begin
   if held <> '{}' then
-    perform rdq._send_dead_events(array(
+    perform rdq._send_dead_events(rdq._without_done(array(
       select l.letter
       from (
         select d from rdq.dead d where d.task_id = any (held)
@@ -168,7 +169,7 @@ begin
       ) l (letter)
       cross join lateral rdq._dead_event((l.letter).task_id, (l.letter).queue, 'HELD') e
       order by e.dead_at, e.task_id
-    ));
+    )));
   end if;
 end
 $$;
@@ -195,7 +196,8 @@ begin
     letters := array(select d from rdq.dead d where d.task_id = any (due) and (d.queue = hook.queue) is true);
     update rdq.dead_event e set state = 'DORMANT' where e.task_id = any (due);
     -- Recovery is asked again, because "within" may have been raised.
-    perform rdq._send_dead_events(rdq._hold_dead_events(letters));
+    letters := rdq._hold_dead_events(rdq._without_done(letters));
+    perform rdq._send_dead_events(rdq._hold_with_later(letters));
     if cardinality(due) = most then
       again_in := '0';
     end if;
@@ -230,18 +232,27 @@ declare
     where (select true from rdq.lease l where l.task_id = e.task_id) is null and not rdq._is_out(e.task_id)
     limit most
   );
+begin
+  return case when due = '{}' then due else rdq._lock_held_events(due) end;
+end
+$$;
+
+-- Locks the tickets or successes of these tasks, then their held events, and returns the ids for which it has got both.
+-- It waits for no lock, and leaves out a task that runs or is out for an extra attempt.
+create or replace function rdq._lock_held_events(task_ids uuid[]) returns uuid[]
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+declare
   locked uuid[];
 begin
-  if due = '{}' then
-    return due;
-  end if;
-  locked := array(select d.task_id from rdq.dead d where d.task_id = any (due) for update skip locked)
-    || array(select d.task_id from rdq.due d where d.task_id = any (due) for update skip locked)
+  locked := array(select d.task_id from rdq.dead d where d.task_id = any (task_ids) for update skip locked)
+    || array(select d.task_id from rdq.due d where d.task_id = any (task_ids) for update skip locked)
     || array(
       select a.task_id from rdq.attempt a
-      where a.task_id = any (due) and (a.outcome = 'SUCCEEDED') is true for update skip locked
+      where a.task_id = any (task_ids) and (a.outcome = 'SUCCEEDED') is true for update skip locked
     )
-    || array(select a.task_id from rdq.archived a where a.task_id = any (due) for update skip locked);
+    || array(select a.task_id from rdq.archived a where a.task_id = any (task_ids) for update skip locked);
   return array(
     select e.task_id from rdq.dead_event e
     where e.task_id = any (locked) and (e.state = 'HELD' and not rdq._is_out(e.task_id)) is true
@@ -260,19 +271,41 @@ begin
 end
 $$;
 
+-- Lets the deaths that a revert is about to write stand for the letters that the redrive had sent. So a letter that has
+-- had its event, or may have, gets no second one and is as closed to recovery as it was. The caller has their tickets.
+create or replace function rdq._carry_dead_events(deaths rdq.dead[], letters rdq.dead[]) returns void
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+begin
+  insert into rdq.dead_event (task_id, queue, life, state)
+  select d.task_id, d.queue, d.life, coalesce(e.state, 'UNKNOWN')
+  from unnest(deaths) d
+  join unnest(letters) l on l.task_id = d.task_id
+  left join lateral (
+    select e.state from rdq.dead_event e where e.task_id = l.task_id and (e.queue = l.queue) is true limit 1
+  ) e on true
+  where (rdq._on_dead(d.queue)).queue is not null and coalesce(e.state in ('SENT', 'UNKNOWN'), d.queue = l.queue)
+  on conflict on constraint dead_event_pkey do update
+  set (queue, life, state) = (excluded.queue, excluded.life, excluded.state);
+end
+$$;
+
 -- Drops the held events of letters whose work a newer task has done. `ended` held the keys of tasks that have just
--- succeeded or died.
+-- succeeded or died. It waits for no lock. For an event that it cannot lock, it leaves a note to _without_done().
 create or replace function rdq._drop_superseded_events(ended rdq.dedupe[]) returns void
 language plpgsql
 -- Runs with the settings of _end_keys(). Reads dead_event_by_key.
 as $$
+declare
+  success record;
+  locked uuid[];
 begin
-  delete from rdq.dead_event e
-  where e.ctid = any (array(
-    select older.place
+  for success in
+    select k.queue, s.at, newer.key_hash, newer.created_at, older.task_ids
     from unnest(ended) k
     cross join lateral (
-      select t.handler, t.created_at from rdq.task t
+      select rdq._end_hash(k.key_hash, t.handler) as key_hash, t.created_at from rdq.task t
       where t.id = k.task_id
         and (select a.outcome from rdq.attempt a where a.task_id = t.id order by a.attempt_no desc limit 1)
           = 'SUCCEEDED'
@@ -280,13 +313,82 @@ begin
     ) newer
     cross join lateral rdq._last_start(k.task_id, newer.created_at) s (at)
     cross join lateral (
-      select o.ctid as place
+      select array_agg(o.task_id) as task_ids
       from rdq.dead_event o
-      where o.key_hash = rdq._end_hash(k.key_hash, newer.handler) and o.state = 'HELD'
-        and (o.queue = k.queue and o.dead_at < s.at) is true
+      where o.key_hash = newer.key_hash and o.state = 'HELD'
+        and (o.queue = k.queue and (o.dead_at < s.at or rdq._died_at(o.task_id) < s.at)) is true
         and (select t.created_at < newer.created_at from rdq.task t where t.id = o.task_id)
-      for update skip locked
     ) older
-  ));
+    where older.task_ids is not null
+  loop
+    locked := rdq._lock_held_events(success.task_ids);
+    delete from rdq.dead_event e where e.task_id = any (locked);
+    insert into rdq.key_end (queue, at, key_hash, created_at)
+    select success.queue, success.at, rdq._success_hash(success.key_hash), success.created_at
+    where cardinality(locked) < cardinality(success.task_ids);
+  end loop;
+end
+$$;
+
+-- Returns the key_end.key_hash of a note that a task with this hash has succeeded. No task has such a hash.
+create or replace function rdq._success_hash(key_hash bytea) returns bytea
+language sql immutable
+return key_hash || decode('01', 'hex');
+
+-- Drops the events that a superseding success could not lock, and returns the other letters, in their order. The caller
+-- has locked the letters and their events.
+create or replace function rdq._without_done(letters rdq.dead[]) returns rdq.dead[]
+language plpgsql
+-- Runs with the settings of its callers. Reads key_end_by_key.
+as $$
+declare
+  done constant uuid[] := array(
+    select l.task_id
+    from unnest(letters) l
+    cross join lateral (select e.key_hash, e.dead_at from rdq.dead_event e where e.task_id = l.task_id limit 1) e
+    cross join lateral (
+      select from rdq.key_end k
+      where k.key_hash = rdq._success_hash(e.key_hash)
+        and k.created_at > (select t.created_at from rdq.task t where t.id = l.task_id)
+        and (k.queue = l.queue and k.at > least(e.dead_at, l.dead_at)) is true
+      limit 1
+    ) k
+  );
+begin
+  delete from rdq.dead_event e where e.task_id = any (done);
+  return array(select l from unnest(letters) l where l.task_id <> all (done));
+end
+$$;
+
+-- Holds the events of these letters of one queue for as long as that of a later letter with their key and handler,
+-- whose delivery would do their work. Returns the others, in their order. The caller has locked letters and events.
+create or replace function rdq._hold_with_later(letters rdq.dead[]) returns rdq.dead[]
+language plpgsql
+-- Runs with the settings of _send_due_events(). Reads dead_event_by_key, once for each key.
+as $$
+declare
+  same_key record;
+  later rdq.dead_event;
+  held uuid[] := '{}';
+begin
+  for same_key in
+    select e.key_hash, array_agg(e.task_id) as task_ids
+    from rdq.dead_event e
+    where e.task_id = any (array(select l.task_id from unnest(letters) l)) and (e.key_hash <> '') is true
+    group by e.key_hash
+  loop
+    select max(o.dead_at), max(o.held_until) into later.dead_at, later.held_until
+    from rdq.dead_event o
+    where o.key_hash = same_key.key_hash and o.state = 'HELD' and (o.queue = letters[1].queue) is true;
+    -- The times only grow, so two events never hold each other for good.
+    with changed as (
+      update rdq.dead_event e set (state, dead_at, held_until) = ('HELD', later.dead_at, later.held_until)
+      where e.task_id = any (same_key.task_ids)
+        and ((e.dead_at, e.held_until) < (later.dead_at, later.held_until)) is true
+      returning e.task_id
+    )
+    select held || array_agg(c.task_id) into held from changed c;
+  end loop;
+  return array(select l from unnest(letters) l where l.task_id not in (select unnest(held)));
 end
 $$;

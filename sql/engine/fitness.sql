@@ -23,13 +23,28 @@ begin
 end
 $$;
 
+-- Tells whether a dead reason says that the task may have had its effect. A revert keeps that reason, although the
+-- attempt in doubt then lies in an earlier life.
+create or replace function rdq._is_reason_of_doubt(reason text) returns boolean
+language sql immutable
+return coalesce(reason in ('AMBIGUOUS', 'VANISHED'), false);
+
 -- Returns the dead reason with which a stored task awaits a person, because it runs once and may have had its effect in
--- this life; otherwise null.
+-- this life, or before a redrive that was reverted; otherwise null.
 create or replace function rdq._ban(task_id uuid, life integer) returns text
-language sql stable
-return case when (rdq._task_policy(task_id, for_recovery => true)).ambiguous_attempts = 1
-  then rdq._once_verdict_of_life(task_id, life)
-end;
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  return case when (rdq._task_policy(task_id, for_recovery => true)).ambiguous_attempts = 1 then coalesce(
+    rdq._once_verdict_of_life(task_id, life),
+    (
+      select d.reason from rdq.dead d
+      where d.task_id = _ban.task_id and (d.life = _ban.life and rdq._is_reason_of_doubt(d.reason)) is true
+    )
+  ) end;
+end
+$$;
 
 -- Decides the reason for which a task that has spent so much must die instead of starting; null lets it start. The
 -- arguments between life and spent are those of _policy().

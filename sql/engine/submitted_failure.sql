@@ -166,11 +166,19 @@ begin
   from dying
   join cause on (cause.number, cause.handler, cause.dead_reason) = (dying.number, dying.handler, dying.dead_reason);
 
-  -- 5. Release their dedupe keys, and insert them into rdq.dead. One call of _bury() takes one value of blocks.
+  -- 5. Release their dedupe keys, and insert them into rdq.dead. One call of _bury() takes one value of blocks, and
+  -- cancelled calls of one policy.
   perform rdq._end_keys(array_agg(death.task_id))
   from unnest(deaths) death
   where death.task_id in (select unnest(taken_keys))
   having count(*) > 0;
-  perform rdq._bury(array_agg(death)) from unnest(deaths) death group by death.blocks;
+  perform rdq._bury(array_agg(death), cancelled.max_attempts)
+  from unnest(deaths) death
+  left join (
+    select item.task_id, item.handler, item.max_attempts
+    from unnest(dead_reasons, handlers, own_max_attempts, tickets) item (dead_reason, handler, max_attempts)
+    where item.dead_reason = 'CANCELLED'
+  ) cancelled on cancelled.task_id = death.task_id
+  group by death.blocks, cancelled.handler, cancelled.max_attempts;
 end
 $$;

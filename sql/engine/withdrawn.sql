@@ -308,6 +308,10 @@ begin
       order by p.seq
       for update
     );
+    -- Under an old snapshot, this fails (40001) if an event was sent since.
+    perform from rdq.dead_event e
+    where e.task_id = any (array(select l.task_id from unnest(locked) l))
+    for update skip locked;
     with taken as (
       delete from rdq.dead x
       where x.task_id = any (array(

@@ -1,6 +1,6 @@
 begin;
 \ir ../../helpers/dead_events.psql
-select plan(11);
+select plan(14);
 
 select pg_temp.order_fails('k') as id \gset
 savepoint dead;
@@ -25,6 +25,14 @@ select is(pg_temp.refunds_after('4 days'), 'EXHAUSTED PERMANENT', 'its death dro
 rollback to dead;
 select pg_temp.order_fails('k'), pg_temp.calls_after_return();
 select is(pg_temp.refunds_after('4 days'), '', 'unless recovery then delivers it');
+
+rollback to dead;
+select pg_temp.refunds_after('2 days'), pg_temp.order_fails('k');
+select is(pg_temp.refunds_after('25 hours'), '', 'so the event waits as long as that of the newer letter');
+savepoint waiting;
+select is(pg_temp.refunds_after('2 days'), 'EXHAUSTED EXHAUSTED', 'and comes with it');
+rollback to waiting;
+select is(pg_temp.calls_after_return() || pg_temp.refunds_after('4 days'), '1', 'or is dropped by its delivery');
 
 rollback to dead;
 select rdq.redrive(:'id'::uuid);

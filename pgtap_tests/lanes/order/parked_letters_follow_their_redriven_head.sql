@@ -23,7 +23,7 @@ select jsonb_build_object('seen_at', clock_timestamp(), 'seen_count', 3) as seen
 select pg_temp.put('a'), pg_temp.start();
 savepoint parked;
 
-select alike(p.warnings::text, '%1 has parked letters behind it%', 'a preview tells of them')
+select alike(p.warnings::text, '%1 has parked letters behind it%even if%on_dead event%', 'a preview tells of them')
 from rdq.preview_run('redrive', task_ids => :'head') p;
 select pg_temp.run('redrive', options => :'seen');
 select is(pg_temp.go(), 'a1, a2, a3, a4', 'a letter that was parked after the preview follows');

@@ -2,6 +2,7 @@
 
 from datetime import timedelta
 
+import psycopg
 import pytest
 
 from tests.support.passing import let_pass
@@ -87,3 +88,72 @@ def test_a_death_while_recover_is_being_turned_on_is_final(first, second):
         second.tick()
         let_pass(first.connection, timedelta(minutes=10))
     assert probes_and_events(second) == (0, 1)
+
+
+def announce_deaths(session, **settings):
+    session.execute("select rdq.create_queue('refunds')")
+    on_dead = {"queue": "refunds", "handler": "refund"}
+    session.alter(recover=True, max_attempts=1, on_dead=on_dead, **settings)
+
+
+@pytest.fixture
+def older(first):
+    """A dead letter whose event is held, and a waiting task with its key."""
+    announce_deaths(first)
+    task_id = first.submit(key="k")
+    first.fail(first.claim_one())
+    first.submit(key="k")
+    return task_id
+
+
+def test_an_archive_waits_for_a_superseding_success_without_a_deadlock(first, second, older):
+    claim = first.claim_one()
+    with first.transaction():
+        first.complete(claim)
+        archive = second.start(second.execute, "select rdq.archive(%s)", older)
+        archive.wait_until_blocked_by(first)
+        first.execute("select rdq.withdraw('q', 'k')")
+    # The withdrawal has changed the letter that the archive was meant for.
+    with pytest.raises(psycopg.DatabaseError, match="nothing was changed"):
+        archive.result()
+    assert probes_and_events(second) == (0, 0)
+
+
+@pytest.mark.parametrize("sender", ["select rdq.tick()", "select rdq.purge(task_id) from rdq.dead"])
+@pytest.mark.usefixtures("older")
+def test_a_letter_that_is_locked_when_it_is_superseded_gets_no_event(first, second, sender):
+    claim = first.claim_one()
+    with second.transaction():
+        second.execute("select from rdq.dead for update")
+        first.complete(claim)
+    second.execute("update rdq.dead_event set held_until = now()")
+    second.execute(sender)
+    assert probes_and_events(second) == (0, 0)
+    assert second.value("select count(*) from rdq.dead_event") == 0
+
+
+def test_a_withdrawal_under_an_old_snapshot_unparks_no_letter_after_its_event(first, second):
+    announce_deaths(first, lane_order="strict", lane_on_dead="park")
+    first.submit(lane="l", key="head")
+    first.fail(first.claim_one())
+    shorten_within(first)
+    let_pass(first.connection, timedelta(minutes=3))
+    first.submit(lane="l")
+    first.execute("select rdq.claim('{q}', 'parker')")
+    let_pass(first.connection, timedelta(minutes=3))
+    send_events = "select rdq._send_due_events(10, '{q}')"
+    first.execute(send_events)
+    assert probes_and_events(second) == (0, 1)
+    let_pass(first.connection, timedelta(minutes=3))
+
+    def withdraw_late():
+        with first.transaction():
+            first.execute("set transaction isolation level repeatable read")
+            first.execute("select from rdq.queues")
+            second.execute(send_events)
+            first.execute("select rdq.withdraw('q', 'head')")
+
+    with pytest.raises(psycopg.errors.SerializationFailure):
+        withdraw_late()
+    first.execute("select rdq.withdraw('q', 'head')")
+    assert probes_and_events(second) == (0, 2)
