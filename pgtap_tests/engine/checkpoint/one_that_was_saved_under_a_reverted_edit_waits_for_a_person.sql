@@ -9,7 +9,8 @@ select rdq.submit('q', 'h', '{"list": "a"}'::json) as id \gset
 select rdq.save_checkpoint(task_id, claim_token, '10') from rdq.claim('{q}', 'w');
 select rdq.fail(task_id, claim_token, 'Down', error_class => 'TRANSIENT') from rdq.lease;
 savepoint dead;
-select run_id as run from rdq.start_run('redrive', '{"queue": "q"}', '{"patch": {"list": "b"}}') \gset
+select run_id as run from rdq.start_run('redrive', '{"queue": "q"}',
+  '{"patch": {"list": "b"}, "keep_checkpoint": true}') \gset
 select claim_token as token from rdq.claim('{q}', 'w') \gset
 savepoint running;
 
@@ -31,7 +32,8 @@ select lives_ok(format('select rdq.set_checkpoint(%L, ''60'')', :'id'), 'a perso
 select is(pg_temp.warnings(), 0::bigint, 'which ends the warning');
 
 rollback to dead;
-select run_id as run from rdq.start_run('redrive', '{"queue": "q"}', '{"to_handler": "other"}') \gset
+select run_id as run from rdq.start_run('redrive', '{"queue": "q"}',
+  '{"to_handler": "other", "keep_checkpoint": true}') \gset
 select rdq.save_checkpoint(task_id, claim_token, '60') from rdq.claim('{q}', 'w');
 select rdq.snooze(task_id, claim_token, '1 hour') from rdq.lease;
 select matches(summary, '1 has a checkpoint', 'that of another handler is doubted too') from rdq.revert_run(:'run');
