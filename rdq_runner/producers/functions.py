@@ -99,7 +99,7 @@ class Calls:
                 with Calling(its_id):
                     result = unless_snooze(self.function(*args, **kwargs))
             except Exception as error:
-                if work.belongs_to_attempt() or self._is_recursive():
+                if work.belongs_to_attempt(error) or self._is_recursive():
                     raise
                 handed = submit_failed(self.connection, work, error, self.describe(error))
                 if handed is None:
@@ -115,11 +115,11 @@ class Calls:
                 with Calling(its_id):
                     return unless_snooze(await self.function(*args, **kwargs))
             except asyncio.CancelledError as cancel:
-                if not (work.belongs_to_attempt() or self._is_recursive()):
+                if not (work.belongs_to_attempt(cancel) or self._is_recursive()):
                     await cancelled_calls.keep(self.connection, work, cancel)
                 raise
             except Exception as error:
-                if work.belongs_to_attempt() or self._is_recursive():
+                if work.belongs_to_attempt(error) or self._is_recursive():
                     raise
                 failure = self.describe(error)
                 handed = await submit_failed_async(self.connection, work, error, failure)

@@ -93,7 +93,7 @@ def guard(
     try:
         yield state
     except Exception as error:
-        if submission.belongs_to_attempt():
+        if submission.belongs_to_attempt(error):
             raise
         failure = _described(error, http_errors)
         state.handed = as_state(submit_failed(connection, submission, error, failure))
@@ -119,7 +119,7 @@ async def guard_async(
     try:
         yield state
     except Exception as error:
-        if submission.belongs_to_attempt():
+        if submission.belongs_to_attempt(error):
             raise
         failure = _described(error, http_errors)
         state.handed = as_state(await submit_failed_async(connection, submission, error, failure))
@@ -191,7 +191,7 @@ def guarded[**P, R](
                 try:
                     return unless_snooze(function(*args, **kwargs))
                 except Exception as error:
-                    if submission.belongs_to_attempt():
+                    if submission.belongs_to_attempt(error):
                         raise
                     earlier, failure = failure, retries.weighed(_described(error, http_errors))
                     pause = None if snooze_in(error) else retries.pause_after(failure)
@@ -240,7 +240,7 @@ def guarded_async[**P, R](
                 try:
                     return unless_snooze(await function(*args, **kwargs))
                 except Exception as error:
-                    if submission.belongs_to_attempt():
+                    if submission.belongs_to_attempt(error):
                         raise
                     earlier, failure = failure, retries.weighed(_described(error, http_errors))
                     pause = None if snooze_in(error) else retries.pause_after(failure)

@@ -4,6 +4,7 @@ A handler often calls the same guarded code as the application. If the guard swa
 there, the task would succeed although its work has failed. So a guard hands nothing over
 
 - if a running task stands for the same work. In a callback or a child, the database tells.
+- if the error only tells the running handler to stop.
 - to a handler that has already handed this work on. A payload that changes with each call looks
   like other work, and would otherwise go round for ever.
 
@@ -23,6 +24,7 @@ from rdq_runner.producers.submit import (
     as_text,
     end_of_snooze,
 )
+from rdq_runner.tasks.attempts import stopped_when_cancelled
 from rdq_runner.tasks.names import check_name
 from rdq_runner.tasks.outcomes import Failure, Snoozed
 from rdq_runner.tasks.running import current_task, is_child_of_runner, possible_tasks
@@ -49,8 +51,10 @@ class GuardedWork(Submission):
         super().__init__(queue, as_text("handler", handler), payload, options)
         check_options(self._fields)
 
-    def belongs_to_attempt(self) -> bool:
-        """Whether a failure is that of an attempt in this process."""
+    def belongs_to_attempt(self, error: BaseException) -> bool:
+        """Whether a failure is that of an attempt in this process, or asks that to stop."""
+        if (task := current_task()) and stopped_when_cancelled(error, task):
+            return True
         route = "/".join((self.queue, self.handler))  # formatting would give an enum's name
         return route in _handed_by(current_task()) or any(map(self._is_work_of, possible_tasks()))
 

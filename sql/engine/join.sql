@@ -24,6 +24,7 @@ declare
   is_serializable constant boolean := rdq._is_serializable();
   known constant uuid[] := case when is_serializable then rdq._probe_ids(tasks) end;
   only_waiting constant boolean := rdq._dedupes_waiting(array[tasks[1].queue]) <> '{}';
+  is_strict constant boolean := (rdq._queue(tasks[1].queue)).lane_order = 'strict';
   keyed record;
   moment constant timestamptz := clock_timestamp();
   holder uuid;
@@ -39,6 +40,7 @@ begin
   for keyed in
     select
       t.id, t.queue, h.key_hash, t.handler, greatest(t.run_at, moment) as start_at, t.ordinality,
+      is_strict and t.lane is not null as in_order,
       t.error is not null and (select f.error_class from rdq._read_failure(t.error, t.queue) f) = 'PERMANENT' as dies_at_once
     from unnest(errors, tasks) with ordinality as t (error)
     cross join lateral (select rdq._key_hash(t.dedupe_key) as key_hash) h
@@ -47,15 +49,22 @@ begin
       -- A join would drop the failure, and nobody would learn that the work may have been done.
       and (t.error is null or not rdq._awaits_a_person(t.error, t.queue, t.handler, t.max_attempts))
       and t.error ->> 'type' is distinct from rdq._cancelled_call_type()
-    order by h.key_hash, t.handler, t.ordinality
+    order by h.key_hash, case when not is_strict then t.handler end, t.ordinality
   loop
     if keyed.key_hash = last_hash and keyed.handler = last_handler and keyed.start_at >= last_start_at then
       ids[keyed.ordinality] := last_holder;
       continue;
     end if;
     holder := rdq._join_or_take(
-      keyed.queue, keyed.key_hash, keyed.handler, keyed.start_at,
-      taker => case when not keyed.dies_at_once then keyed.id end, only_waiting => only_waiting
+      keyed.queue, keyed.key_hash,
+      -- In a strict lane, "on, off, on" must end with "on". Without a handler, nothing is joined.
+      handler => case
+        when not keyed.in_order then keyed.handler
+        when keyed.key_hash = last_hash then case when keyed.handler = last_handler then keyed.handler end
+        when not rdq._ends_with_other_handler(keyed.queue, keyed.key_hash, keyed.handler) then keyed.handler
+      end,
+      start_at => keyed.start_at, taker => case when not keyed.dies_at_once then keyed.id end,
+      only_waiting => only_waiting
     );
     if holder is null then
       continue when keyed.dies_at_once;
@@ -68,6 +77,32 @@ begin
     last_start_at := keyed.start_at;
     last_holder := holder;
   end loop;
+end
+$$;
+
+-- Tells whether the last holder of a key in its lane has another handler.
+create or replace function rdq._ends_with_other_handler(queue text, key_hash bytea, handler text) returns boolean
+language plpgsql
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  -- A key may have thousands of holders. If so many have one handler, the others are not read.
+  sample constant integer := 64;
+begin
+  if rdq._is_serializable() and not rdq._probe_key(queue, key_hash) and rdq._holder_with_suffix(key_hash) is null then
+    return false;
+  end if;
+  return exists (
+    select from (select h.task_id from rdq._holders(queue, key_hash) h order by h.key_hash limit sample) h
+    where (select t.handler from rdq.task t where t.id = h.task_id) <> handler collate "C"
+  ) and handler collate "C" <> (
+    select t.handler
+    from rdq._holders(queue, key_hash) h
+    cross join lateral (select t.handler, t.seq from rdq.task t where t.id = h.task_id limit 1) t
+    order by t.seq desc nulls last
+    limit 1
+  );
 end
 $$;
 

@@ -19,7 +19,7 @@ select rdq.start_run('purge', jsonb_build_object('queue', 'q', 'until', dead_at)
 select is(pg_temp.drain(), 'e2', 'or purged in bulk');
 select pg_temp.pass('2 days');
 select rdq.tick();
-select is(pg_temp.drain(), 'f2', 'or deleted by retention');
+select is(pg_temp.drain(), '', 'but retention leaves the head, and so the lane blocked');
 
 select * from finish();
 rollback;

@@ -26,7 +26,7 @@ select pg_temp.rows_are(
   $$ values ('PENDING', 0::bigint, 3, 0, true, false, null, false, null, null, null, null) $$,
   'PENDING');
 select rdq.cancel(:'id');
-select rdq.redrive(:'id');
+select rdq.redrive(:'id', run_at => now());
 
 select task_id, claim_token, claimed_at, lease_expires_at
 from rdq.claim(array['q'], 'worker 1', lease => '30 seconds') \gset
@@ -53,7 +53,7 @@ select pg_temp.rows_are(
   'DEAD');
 select is(t.finished_at, d.dead_at, 'since when') from rdq.tasks t join rdq.dead_letters d using (task_id);
 
-select rdq.redrive(:'id');
+select rdq.redrive(:'id', run_at => now());
 select pg_temp.rows_are(
   'select * from shown',
   $$ values ('PENDING', 0::bigint, 3, 2, true, false, null, false, null, 'PERMANENT', 'Parse', 'bad') $$,

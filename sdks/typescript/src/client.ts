@@ -1,5 +1,6 @@
 import { call, codeOf, hasOwnQuery, isClient, isPool, type Queryable, survivePoolErrors } from "./database.js";
 import { type Envelope, parseEnvelope } from "./envelope.js";
+import { CancelledError } from "./errors.js";
 import { describeFailure, once } from "./failure.js";
 import { newId } from "./ids.js";
 import { checkOptions, type OptionNames } from "./options.js";
@@ -225,6 +226,9 @@ export class Rdq {
         await this.#db.query("release savepoint rdq_guard", []);
       }
       if (!failure) return undefined;
+      // The reason of a handler's signal only tells that handler to stop.
+      const { cause } = Object(failure.error) as { cause?: unknown };
+      if (failure.error instanceof CancelledError || cause instanceof CancelledError) throw failure.error;
       if (!belongsToAttempt(type, Buffer.from(task.payload, "base64"), { id, lane })) {
         const snooze = snoozeIn(failure.error);
         if (snooze) task.options.delay = Math.max(task.options.delay ?? 0, snooze.delayMs / 1000);

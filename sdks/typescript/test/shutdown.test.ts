@@ -124,6 +124,20 @@ test("a handler that returns at a signal which middleware has lent it is release
   assert.deepEqual(await outcomes(id), ["RELEASED"]);
 });
 
+test("a guard stores no task for the signal of the handler that calls it", async (t) => {
+  const [type, item] = [await newType(), await newType()];
+  const { id } = await rdq.submit(type, 0);
+  let stored: unknown = "not begun";
+  const worker = newWorker({ graceMs: HOUR_MS }).handle(type, async (_, { stopping }) => {
+    stored = undefined;
+    stored = await rdq.guard(item, 1, () => setTimeout(HOUR_MS, 0, { signal: stopping }));
+  });
+  const stop = start(t, worker);
+  await until(() => stored === undefined);
+  await stop();
+  assert.deepEqual([stored, await outcomes(id)], [undefined, ["RELEASED"]]);
+});
+
 test("a shutdown buries a call that must not be repeated only if it had begun", async (t) => {
   const type = await newType<string>();
   const [begun, waited] = [await rdq.submit(type, "begins"), await rdq.submit(type, "waits")];

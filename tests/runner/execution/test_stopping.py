@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from rdq_runner import Cancelled, Handlers, Runner, submit
+from rdq_runner import Cancelled, Handlers, Runner, guard, submit
 from rdq_runner.tasks.attempts import attempt
 from rdq_runner.tasks.outcomes import Release
 from rdq_runner.tasks.saved_values import MemoryStore
@@ -61,6 +61,25 @@ def test_thirty_deploys_leave_no_item_of_a_batch_undone(queue, start):
     queue.wait_for("SUCCEEDED", task)
     assert done == [*range(100)]
     assert queue.outcomes(task) == ["RELEASED"] * 30 + ["SUCCEEDED"]
+
+
+def test_a_guard_stores_no_task_because_its_handler_is_told_to_stop(queue, database, start):
+    handlers, begun = Handlers(), threading.Event()
+
+    @handlers.handler("batch")
+    def batch(task):
+        begun.set()
+        wait_until(lambda: task.cancellation.is_requested)
+        for item in range(3):
+            with guard(database, "q", "item", str(item)):
+                task.heartbeat()
+
+    queue.submit("batch")
+    runner = start(handlers=handlers)
+    assert begun.wait(LONGEST_SECONDS)
+    runner.stop(grace=LONGEST_SECONDS)
+    tasks = queue.db.execute("select handler, status from rdq.tasks").fetchall()
+    assert tasks == [("batch", "PENDING")]
 
 
 def test_the_end_of_the_grace_period_kills_only_once_only_tasks_that_have_begun(

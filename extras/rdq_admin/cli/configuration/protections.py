@@ -26,7 +26,7 @@ def kept(stored: Row, given: Table) -> Row:
         and "lane_order" not in given,
     }
     found = {name: stored[name] for name, does in protects.items() if does and name not in given}
-    return found | _ones(stored, given)
+    return found | _ones(stored, given, _FORBID_REPEATS)
 
 
 def kept_in_handlers(stored: Row, given: Table) -> dict[str, Row]:
@@ -34,11 +34,12 @@ def kept_in_handlers(stored: Row, given: Table) -> dict[str, Row]:
     policies, wanted = stored["handlers"], given.get("handlers")
     if not (isinstance(policies, Mapping) and isinstance(wanted, Mapping)):
         return {}
-    ones = {name: _ones(policy, wanted.get(name, {})) for name, policy in policies.items()}
+    names = (*_FORBID_REPEATS, "max_attempts")  # a handler's own forbids repeats, unlike a queue's
+    ones = {name: _ones(policy, wanted.get(name, {}), names) for name, policy in policies.items()}
     return {name: policy for name, policy in ones.items() if policy}
 
 
-def _ones(stored: object, given: object) -> Row:
+def _ones(stored: object, given: object, names: tuple[str, ...]) -> Row:
     if not (isinstance(stored, Mapping) and isinstance(given, Mapping)):
         return {}
-    return {name: 1 for name in _FORBID_REPEATS if stored.get(name) == 1 and name not in given}
+    return {name: 1 for name in names if stored.get(name) == 1 and name not in given}

@@ -387,14 +387,16 @@ def test_other_limits_than_1_get_their_defaults(apply: Apply, db: Any) -> None:
 
 def test_the_1_of_a_handler_stays_until_the_file_gives_another_value(apply: Apply, db: Any) -> None:
     by_hand = {"handlers": {"charge": {"ambiguous_attempts": 1, "jitter": 0}}}
+    by_hand["handlers"]["mail"] = {"max_attempts": 1}
     db.execute("select rdq.create_queue('q', %s)", [Jsonb(by_hand)])
     shown = apply("[queues.q.handlers.mail]\njitter = 0\n").stdout
     assert "queue q: handlers.charge.ambiguous_attempts = 1 is not in the file" in shown
-    kept = {"charge": {"ambiguous_attempts": 1}, "mail": {"jitter": 0}}
+    kept = {"charge": {"ambiguous_attempts": 1}, "mail": {"jitter": 0, "max_attempts": 1}}
     assert settings_of(db)["handlers"] == kept
     apply("[queues.q.handlers]\ncharge = 3\n", exits=1)
     apply("[queues.q.handlers.charge]\nambiguous_attempts = 2\n")
-    assert settings_of(db)["handlers"] == {"charge": {"ambiguous_attempts": 2}}
+    kept = {"charge": {"ambiguous_attempts": 2}, "mail": {"max_attempts": 1}}
+    assert settings_of(db)["handlers"] == kept
 
 
 def test_a_1_that_is_set_while_apply_begins_stays(apply: Apply, connect: Connect, db: Any) -> None:

@@ -29,6 +29,7 @@ import rdq.internal.Json;
 import rdq.internal.Repeats;
 import rdq.internal.Running;
 import rdq.internal.Sql;
+import rdq.internal.StopException;
 
 /**
  * Submits tasks. It is immutable and thread-safe, so an application needs one.
@@ -236,7 +237,7 @@ public final class Rdq {
   }
 
   private Submitted handOverOrThrow(Encoded task, Exception error, Function<Map<String, Object>, Submitted> store) {
-    if (!Running.owns(task.type(), task.id(), task.lane(), task.payload(), codec)) {
+    if (!(error instanceof StopException) && !Running.owns(task.type(), task.id(), task.lane(), task.payload(), codec)) {
       Map<String, Object> failure = describe(error);
       failure.put("unless_running", true);
       Submitted submitted = afterFailure(error, () -> store.apply(failure));

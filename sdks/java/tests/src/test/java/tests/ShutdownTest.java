@@ -149,6 +149,17 @@ class ShutdownTest extends DatabaseTest {
   }
 
   @Test
+  void aGuardStoresNoTaskBecauseItsHandlerIsToldToStop() throws InterruptedException {
+    UUID id = submit(1);
+    deploy(patient().handle(charge, (task, context) -> {
+      awaitShutdown(context);
+      rdq.guard(raw.with(new byte[0]), context::throwIfCancelled);
+    }), 1);
+    assertEquals(List.of("RELEASED"), outcomes(id));
+    assertEquals(1, tasks().size());
+  }
+
+  @Test
   void aTaskThatMustRunOnceDiesOfAShutdownOnlyIfItsHandlerHadBegun() throws Throwable {
     configure("{\"ambiguous_attempts\": 1}");
     List<UUID> begun = List.of(submit(0), submit(1));

@@ -24,6 +24,7 @@ import rdq.internal.Borrowed;
 import rdq.internal.Failure;
 import rdq.internal.Json;
 import rdq.internal.Sql;
+import rdq.internal.StopException;
 
 /**
  * One claim of a task, known by its token: a worker may hold two of the same task, of which the older one is lost.
@@ -187,7 +188,7 @@ final class Attempt implements TaskContext {
       String sql = "select rdq.complete(?::uuid, ?::uuid)";
       if (!beginCompleting() || !Sql.query(connection, row -> row.getBoolean(1), sql, task.id(), token).get(0)) {
         cancelled = true;
-        throw new CancellationException("this attempt was told to stop, or no longer holds the task");
+        throw new StopException("this attempt was told to stop, or no longer holds the task");
       }
     } catch (SQLException e) {
       throw new RdqException(e);
@@ -217,7 +218,7 @@ final class Attempt implements TaskContext {
     } catch (SQLException e) {
       if ("RD004".equals(e.getSQLState())) {
         lose();
-        throw new CancellationException("this attempt no longer holds the task");
+        throw new StopException("this attempt no longer holds the task");
       }
       throw new RdqException(e);
     }
@@ -356,7 +357,7 @@ final class Attempt implements TaskContext {
 
   private synchronized void throwIfInterrupted() {
     if (interrupted) {
-      throw new CancellationException("the attempt is cancelled");
+      throw new StopException("the attempt is cancelled");
     }
   }
 

@@ -3,6 +3,7 @@ package rdq.worker;
 import java.sql.Connection;
 import java.util.Optional;
 import java.util.concurrent.CancellationException;
+import rdq.internal.StopException;
 
 /** What a handler can ask of its worker. */
 public interface TaskContext {
@@ -51,7 +52,7 @@ public interface TaskContext {
    */
   default void throwIfCancelled() {
     if (isCancelled()) {
-      throw new CancellationException("the attempt is cancelled");
+      throw new StopException("the attempt is cancelled");
     }
   }
 
