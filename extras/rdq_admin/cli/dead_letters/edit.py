@@ -83,7 +83,7 @@ def edit_dead_letter(
         )
     content_type = edit.content_type or letter.content.content_type
     name = "payload.json" if is_json(content_type) else "payload.txt"
-    with Draft(task_id, payload, name) as draft:
+    with Draft(task_id, payload, name, target) as draft:
         edited = _edit_until_valid(draft, edit, content_type, yes=confirmation.yes)
         if edited is None:
             return Exit.REFUSED

@@ -5,11 +5,13 @@ import shlex
 import shutil
 import tempfile
 from codecs import BOM_UTF8
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Self
 from uuid import UUID
 
 import click
+import psycopg
 
 from rdq_admin.cli.exits import CommandError
 from rdq_admin.operations.parsing import files
@@ -24,10 +26,18 @@ class Draft:
     editors write backup copies beside the file, or replace it by a new one.
 
     :param name: of the file; its suffix tells the editor what the payload is.
+    :param target: the options of the redrive, which the message repeats.
     """
 
-    def __init__(self, task_id: UUID, payload: bytes, name: str) -> None:
+    def __init__(
+        self, task_id: UUID, payload: bytes, name: str, target: Mapping[str, object]
+    ) -> None:
         self._task_id = task_id
+        self._options = [
+            f"--{option.replace('_', '-')}" + ("" if value is True else f"={value}")
+            for option, value in target.items()
+            if value
+        ]
         self._payload = payload
         self._used = False
         try:
@@ -44,17 +54,21 @@ class Draft:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
         text = self._file.read_bytes() if self._file.exists() else b""
         if self._used or text in (b"", self._payload):
             shutil.rmtree(self._folder)
         else:
             self._file.chmod(0o600)
-            click.echo(
-                f"your text was kept; to use it: rdq-runner dlq redrive {self._task_id}"
-                f" --payload-file {visible(shlex.quote(str(self._file)))}",
-                err=True,
-            )
+            words = [str(self._task_id), *self._options, "--payload-file", str(self._file)]
+            command = f"rdq-runner dlq redrive {visible(shlex.join(words))}"
+            ways = f"to use it: {command}"
+            if isinstance(error, psycopg.Error) and error.diag.column_name == "keep_checkpoint":
+                ways = (
+                    f"to use it from the checkpoint: {command} --keep-checkpoint\n"
+                    f"to use it and start over: {command} --clear-checkpoint"
+                )
+            click.echo(f"your text was kept; {ways}", err=True)
 
     def edit(self) -> bytes | None:
         """Open the editor and return the new text, or None if it was not changed.

@@ -242,6 +242,26 @@ def test_text_saved_before_the_editor_fails_is_kept(
     assert dead.count() == 1
 
 
+def test_the_commands_for_a_kept_text_decide_about_its_checkpoint(
+    rdq: Rdq, db: Connection, editor: Editor, drafts: Path
+) -> None:
+    editor(OTHER_CARD)
+    db.execute("select rdq.create_queue('steps')")
+    [(task_id,)] = db.execute("""select rdq.submit('steps', 'h', '{"order": 42}')""")
+    db.execute(
+        "select rdq.save_checkpoint(task_id, claim_token, '1') from rdq.claim('{steps}', 'w')"
+    )
+    db.execute("select rdq.cancel(%s)", [task_id])
+    said = rdq("dlq", "edit", task_id, "--to-handler", "other", "--yes", exits=1).stderr
+    keep, clear = (
+        line.split(": rdq-runner ")[1] for line in said.splitlines() if "to use it" in line
+    )
+    assert keep.endswith(" --keep-checkpoint")
+    rdq(*clear.split())
+    task = "select status, handler, (select count(*) from rdq.checkpoint(task_id)) from rdq.tasks"
+    assert db.execute(task).fetchall() == [("PENDING", "other", 0)]
+
+
 @pytest.mark.parametrize("payload", [b"\xff\xfe", b"a\0b"])
 def test_a_binary_payload_cannot_be_edited_in_an_editor(
     rdq: Rdq, dead: Dead, editor: Editor, drafts: Path, payload: bytes
