@@ -902,7 +902,7 @@ create table rdq.dead_event (
   life integer not null,
   state text collate "C" not null,
   -- The last three are null once the event was sent. key_hash is that of rdq.key_end. An event that waits with a later
-  -- letter of its key has the times of that one.
+  -- letter of its key has the times of that one, and one that waits for a redrive has none.
   dead_at timestamptz,
   held_until timestamptz,
   key_hash bytea,

@@ -76,6 +76,7 @@ EXCEPTIONS: Final = {
     ("_noted_tasks", "recovery_task"): "A flood is thinned, but not of what recovery follows.",
     ("_written_in_future", "run"): "Only the run knows when it scheduled a task that it has sent.",
     ("_redriving_until", "run"): "A strict lane must know whether a run may yet send its letters.",
+    ("_open_redrives", "run"): "A dead event is held while a redrive may send its task.",
     ("_overrules_until", "run"): _OVERRULES,
     ("_overruled_until", "run"): _OVERRULES,
     ("_hold_dead_events", "_may_recover"): "A dead event is held while recovery may send its task.",

@@ -2,7 +2,8 @@
 --
 -- The event of a letter that recovery may take is therefore held. A task's row in rdq.dead_event has a state:
 --
---   HELD      the event waits for held_until. A cancel, an archive or a purge sends it sooner
+--   HELD      the event waits for held_until. A cancel, an archive or a purge sends it sooner. If a person's redrive
+--             may still send the letter by then, both times become null, and it waits until its queue has no such run
 --   DORMANT   its time came after a delivery or a redrive. A revert of that redrive makes it HELD again
 --   SENT      recovery leaves the letter alone, whatever the settings become. An imported letter counts as SENT
 --   UNKNOWN   recovery has taken a letter without a row: one that died before on_dead was set, or before this table
@@ -64,7 +65,8 @@ begin
         end
       from rdq._may_recover(recovering.queue, recovering.task_ids) r
       cross join lateral (select d.* from rdq.dead d where d.task_id = r.task_id limit 1) d
-      on conflict on constraint dead_event_pkey do update set state = 'HELD', held_until = excluded.held_until
+      on conflict on constraint dead_event_pkey do update
+      set (state, dead_at, held_until) = ('HELD', coalesce(dead_event.dead_at, excluded.dead_at), excluded.held_until)
       returning dead_event.task_id
     )
     select held || array_agg(w.task_id) into held from written w;
@@ -197,12 +199,42 @@ begin
     update rdq.dead_event e set state = 'DORMANT' where e.task_id = any (due);
     -- Recovery is asked again, because "within" may have been raised.
     letters := rdq._hold_dead_events(rdq._without_done(letters));
-    perform rdq._send_dead_events(rdq._hold_with_later(letters));
+    perform rdq._send_dead_events(rdq._hold_for_redrives(hook.queue, rdq._hold_with_later(letters)));
     if cardinality(due) = most then
       again_in := '0';
     end if;
   end loop;
   return again_in;
+end
+$$;
+
+-- Returns the unfinished redrives of people that may send letters of a queue.
+create or replace function rdq._open_redrives(queue text) returns setof rdq.run
+language sql stable
+-- Inlined. Reads the index run_open.
+as $$
+  select r.*
+  from rdq.run r
+  where r.settled_at is null and r.finished_at is null and r.verb = 'redrive' and not r.is_recovery
+    and (coalesce(r.filter ->> 'queue' = queue, rdq._permitted(queue, r.queues)) or r.to_queue = queue)
+$$;
+
+-- Holds the events of those letters that an unfinished redrive may still send, and returns the others, in their order.
+-- Without times, a tick does not read them again meanwhile. The caller has locked letters and events.
+create or replace function rdq._hold_for_redrives(queue text, letters rdq.dead[]) returns rdq.dead[]
+language plpgsql
+-- Runs with the settings of _send_due_events().
+as $$
+declare
+  -- Besides what was dead at its start, a redrive sends what has died again, and what is parked behind either.
+  held constant uuid[] := array(
+    select l.task_id
+    from rdq._open_redrives(_hold_for_redrives.queue) r, unnest(letters) l
+    where l.dead_at <= r.began_at or l.redrive_id = r.run_id or l.reason = 'BEHIND'
+  );
+begin
+  update rdq.dead_event e set (state, dead_at, held_until) = ('HELD', null, null) where e.task_id = any (held);
+  return array(select l from unnest(letters) l where l.task_id not in (select unnest(held)));
 end
 $$;
 
@@ -228,6 +260,10 @@ declare
       select e.task_id from rdq.dead_event e
       where e.queue = name and e.state = 'HELD' and e.dead_at < oldest and (e.held_until > moment) is true
       order by e.dead_at
+    ) union all (
+      select e.task_id from rdq.dead_event e
+      where e.queue = name and e.state = 'HELD' and e.held_until is null
+        and not exists (select from rdq._open_redrives(name))
     )) e
     where (select true from rdq.lease l where l.task_id = e.task_id) is null and not rdq._is_out(e.task_id)
     limit most
