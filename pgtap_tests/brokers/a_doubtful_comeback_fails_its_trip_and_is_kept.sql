@@ -30,7 +30,7 @@ select pg_temp.take('h', '{"summary": {"guessed": "destination", "hidden_group":
 select r.warnings::text from rdq.preview_run('redrive', '{"queue": "billing"}') r \gset
 select matches(:'warnings'::text, '1 does not name its destination.*3 may be copies.*mailer reads', 'a dry run names guesses, copies and findings');
 select matches(:'warnings'::text, '1 is from a consumer whose group rdq cannot find: unless the source has consumer_groups', 'asks for a group');
-select doesnt_match(:'warnings'::text, 'AMBIGUOUS', 'and does not doubt that a consumer gave up');
+select doesnt_match(:'warnings'::text, 'are in doubt: |is in doubt: ', 'and does not doubt that a consumer gave up');
 
 select * from finish();
 rollback;

@@ -31,7 +31,8 @@ $$;
 
 comment on function rdq.resume_run(uuid, text, timestamptz) is
 'Continues a run that is paused or has halted. A halted redrive is judged only by what happens from now on. A slow start begins with
-ten tasks again, and takes along those of its tasks that are failing or have died.
+ten tasks again, and takes along those of its tasks that are failing or have died. A task that runs once and may have
+had its effect stays dead.
 
 `seen_at` is the time at which you looked: the call is refused if the run has halted or was paused since.
 

@@ -328,8 +328,8 @@ begin
 end
 $$;
 
--- Makes a later start that a redrive has given the task's own run_at, so that the next redrive keeps it too. Its own
--- deadline moves along, and so its span stays; a task without a span gets give_up_at.
+-- Makes the times that a person has given to a redrive the task's own, so that the next redrive goes by them. run_at is
+-- the start of the new life. Without a give_up_at, its own deadline moves along, and so its span stays.
 create or replace function rdq._reschedule(task rdq.task, run_at timestamptz, give_up_at timestamptz) returns void
 language plpgsql
 as $$
@@ -338,10 +338,7 @@ declare
 begin
   update rdq.task t
   set run_at = _reschedule.run_at,
-    give_up_at = case
-      when span > interval '0' then _reschedule.run_at + span
-      when span is not null then _reschedule.give_up_at
-    end
+    give_up_at = coalesce(_reschedule.give_up_at, _reschedule.run_at + span)
   where t.id = task.id;
 end
 $$;

@@ -45,6 +45,26 @@ begin
 end
 $$;
 
+-- Tells whether all undecided tasks of a redrive, if it has any, wait for their own run_at.
+create or replace function rdq._awaits_only_scheduled(run rdq.run) returns boolean
+language plpgsql stable
+-- Runs with the planner settings of run_status(). Reads the index redriven_undecided.
+as $$
+declare
+  most_read constant integer := 1000;
+begin
+  if rdq._undecided(run) = 0 or rdq._undecided(run) > rdq._scheduled_by(run) then
+    return rdq._undecided(run) = 0;
+  end if;
+  -- The counts are not enough, because the time of some may have come.
+  return not exists (
+    select
+    from (select o.task_id from rdq.redriven o where o.redrive_id = run.run_id and o.outcome is null limit most_read) o
+    where (select t.run_at > statement_timestamp() from rdq.task t where t.id = o.task_id) is not true
+  );
+end
+$$;
+
 -- Tells whether a slow start could still halt, if all its undecided tasks failed. While it could, the run is
 -- not marked DONE, even if it has sent everything: only a halted run alerts people and can be resumed. It does not wait
 -- for scheduled tasks.

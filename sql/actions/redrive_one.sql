@@ -59,9 +59,9 @@ the task or its times, because they may need that change too.
 - `patch`: instead of `payload`, a JSON merge patch (RFC 7396): its members replace those of the payload, and null
   removes one. All else stays, also what is hidden from you. Neither may contain `"[rdq:redacted]"`.
 - `run_at`: the earliest start. By default it is the task''s own `run_at`, or now if that has passed. `now()` runs a
-  scheduled task at once. A later time becomes its own `run_at`, and its own deadline moves along.
-- `give_up_at`: the new deadline. By default the task gets as much time as it had at first. A task that was
-  submitted after its own deadline needs this argument.
+  scheduled task at once. The time that you give becomes its own `run_at`, and its own deadline moves along.
+- `give_up_at`: the new deadline, which becomes the task''s own. By default it gets as much time as it had before.
+  A task that was submitted after its own deadline needs this argument.
 - `to_queue`, `to_handler`, `to_handler_version`: send the task to another place, permanently. Only its admins may move
   a task out of a queue that has the setting `redact`. The payload must fit the `max_payload_bytes` of the new queue.
 - `if_life`: the `redrive_count` that you have seen. The call is refused if somebody else has
@@ -162,7 +162,7 @@ begin
   then
     perform rdq._refuse_checkpoint(format('task %s has a checkpoint', task.id));
   end if;
-  perform rdq._reschedule(task, run_at, give_up_at) where run_at > clock_timestamp();
+  perform rdq._reschedule(task, moved.due_at, give_up_at) where num_nonnulls(run_at, give_up_at) > 0;
   perform rdq._audit(
     'redrive', queue => task.queue, task_id => task.id, reason => reason, before => edit.before, after => edit.after
   );

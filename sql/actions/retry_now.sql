@@ -32,7 +32,13 @@ begin
     perform rdq._task(task.id);
     raise sqlstate 'RD004' using
       message = format('task %s is %s; nothing was changed', task.id, replace(status, 'PENDING', 'PENDING, but has not failed')),
-      hint = 'Only a task that waits for a retry can be retried now. Redrive a dead letter.';
+      hint = 'Only a task that waits for a retry can be retried now.' || case
+        when status = 'DEAD' then ' Redrive a dead letter.'
+        when ticket.due_at > clock_timestamp() then
+          ' To run a scheduled task now, cancel it, which counts as a death for on_dead, and redrive it with a run_at '
+          'of now.'
+        else ''
+      end;
   end if;
   if next_attempt_at < ticket.due_at then
     perform rdq._audit('retry_now', queue => ticket.queue, task_id => task.id, reason => reason,

@@ -53,12 +53,12 @@ as $$
     nullif(concat_ws(
       '; ', coalesce(rdq._wait_in_words(w.code), r.state_reason),
       case when w.code in ('window', 'outcomes') then rdq._snoozes_in_words(r) end,
-      case when t.undecided > 0 then nullif(rdq._scheduled_by(r), 0) || ' scheduled for later' end,
+      case when t.undecided > 0 then nullif(least(rdq._scheduled_by(r), t.undecided), 0) || ' scheduled for later' end,
       nullif(r.reverted, 0) || ' taken back by a revert'
     ), ''),
     t.matched, t.done, t.matched - t.done - t.skipped,
     t.skipped, r.skipped_why, r.left_out, t.succeeded, t.died, t.cancelled, t.undecided, rdq._window_size(r), h.held_up_by,
-    rdq.cause_name(t.filter), s.*, o.*, t.state <> 'RUNNING' and (t.state <> 'DONE' or t.undecided = 0),
+    rdq.cause_name(t.filter), s.*, o.*, t.state <> 'RUNNING' and (t.state <> 'DONE' or rdq._awaits_only_scheduled(r)),
     t.state = 'RUNNING' and h.held_up_by is null and r.window_growth is not null,
     array(
       select c.control
@@ -123,7 +123,8 @@ comment on function rdq.run_status(uuid) is
 - `still_dead`: how many of those that died again are dead letters of this redrive now, up to 1,000
 - `presumed`, `sent_to`, `window_ends_at`, `intake_missing`, `unheard`: for a broker''s letters, whether `ALL` or `SOME` successes are presumed,
   where messages wait and until when, whether a source lacks its intake, and the destinations whose consumer shows no life
-- `is_over`: nothing more happens without a person. `may_halt`: failures would halt it soon.
+- `is_over`: nothing more happens without a person, except that scheduled tasks run at their time.
+  `may_halt`: failures would halt it soon.
 - `controls`: what can be done to it now: `pause`, `resume`, `alter`, `cancel`, `revert`, and `send_again`, which is a new redrive with the
   filter `redrive_id`. `on_resume` says how it would go on.
 - `edit`, `patch`: how it edits payloads. The patch is shown as a payload would be.

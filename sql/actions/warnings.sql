@@ -18,6 +18,9 @@ declare
   );
   all_queues constant text[] := array(select q.queue from rdq.queue q);
   waiting_queues constant text[] := array(select q.queue from rdq.queue q where rdq._waits_for_dead(q));
+  holding_queues constant text[] := array(
+    select q.queue from rdq.recovery_queue q where (rdq._on_dead(q.queue)).target is not null
+  );
   selection constant jsonb := rdq._criteria(run);
   uncaused constant jsonb := selection - '{cause,except_reason}'::text[];
   -- Deadlines and dedupe keys are in rdq.task, where a lookup reads four pages. So only one task in every "stride" is
@@ -29,29 +32,38 @@ declare
   about constant text := case when stride > 1 then 'about ' end;
   -- A shorter deadline gets a warning: even a healthy worker may take this long to poll again, or to have a free slot.
   short constant interval := '10 seconds';
+  -- Doubt is read from a letter's attempts, which costs more. So where there is a sample, a hundredth of it must do.
+  doubt_stride constant integer := case when stride > 1 then 100 * stride else 1 end;
+  -- That may miss a few letters in doubt. If it has none, so many of the likeliest are looked at.
+  most_suspects constant integer := 100;
 begin
   return array(
     with sample as materialized (
-      select d.task_id, d.queue, d.life, d.blocks from rdq._letters_of(run, selection, task_ids) d
+      select d.task_id, d.queue, d.life, d.blocks, rdq._letter(d) as letter
+      from rdq._letters_of(run, selection, task_ids) d
       where uuid_hash_extended(d.task_id, 0) % stride = 0
     )
     select concat(w.about, w.count, ' ', format(rdq._inflected(w.words, w.count::bigint), c.versions))
     from (
       select
         sum(d.size) filter (where d.error_class = 'PERMANENT') as permanent,
-        sum(d.size) filter (where d.error_class = 'AMBIGUOUS') as ambiguous,
         sum(d.size) filter (where d.is_newest) as same_version,
         string_agg(distinct d.code_version, ', ') filter (where d.is_newest) as versions
       from (
         select d.error_class, d.code_version, d.code_version = newest ->> coalesce(run.to_queue, d.queue), d.size
         from jsonb_to_recordset(counts) d (queue text, reason text, error_class text, code_version text collate "C", size bigint)
-        -- AMBIGUOUS warns that the work may have been done. That does not apply to a broker's letter (DEAD_LETTERED),
-        -- whose consumer knew that it had failed.
+        -- These classes may mean a bug. A broker's letter (DEAD_LETTERED) is AMBIGUOUS whatever its error was.
         where d.error_class = 'PERMANENT' or (d.error_class = 'AMBIGUOUS' and d.reason <> 'DEAD_LETTERED')
       ) d (error_class, code_version, is_newest, size)
     ) c
     cross join (
       select
+        least(doubt_stride * count(*) filter (
+          where case when uuid_hash_extended(d.task_id, 0) % doubt_stride = 0 then rdq._may_have_happened(d.letter) end
+        ), run.matched) as in_doubt,
+        least(stride * count(*) filter (
+          where d.queue = any (holding_queues) and (select true from rdq._dead_event(d.task_id, d.queue, 'SENT'))
+        ), run.matched) as announced,
         least(stride * count(*) filter (where t.give_up_at < clock_timestamp() and t.span > interval '0'), run.matched) as too_late,
         least(stride * count(*) filter (where t.span <= interval '0'), run.matched) as no_span,
         least(stride * count(*) filter (where t.run_at > clock_timestamp()), run.matched) as scheduled,
@@ -119,7 +131,17 @@ begin
           '{has|have} parked letters behind {it|them}, which will follow even if they have had their on_dead event'),
         (c.permanent, null,
           'failed as PERMANENT: {it|they} will die again unless the code, the service that it calls or the payload has changed'),
-        (c.ambiguous, null, 'failed as AMBIGUOUS: {its|their} work may have been done already, and a redrive may do it again'),
+        (coalesce(nullif(s.in_doubt, 0), (
+          select count(*) filter (where rdq._may_have_happened(d.letter))
+          from (
+            select rdq._letter(d) as letter from rdq._letters_of(run, selection, task_ids) d
+            where stride > 1 and counts @? '$[*] ? (@.error_class == "AMBIGUOUS" || @.reason == "AMBIGUOUS"
+              || @.reason == "VANISHED")' and (d.error_class = 'AMBIGUOUS' or rdq._is_reason_of_doubt(d.reason))
+            limit most_suspects
+          ) d
+        )), about, '{is|are} in doubt: {its|their} work may have been done already, and a redrive may do it again'),
+        (s.announced, about,
+          '{has had its|have had their} on_dead event: check what its handler has done, such as a refund'),
         (c.same_version, null, 'died under code version %s, which is still the newest that was seen'),
         (s.key_held, about, '{has|have} a dedupe key that a live task has now: {it|they} will be skipped'),
         (s.withdrawn, about, '{was|were} withdrawn and will be skipped: to redrive {it|them}, select {it|them} by id'),

@@ -247,7 +247,7 @@ $$;
 
 -- Sends again the tasks that failed in an earlier round of a resumed run: redrives those that are dead, and makes those
 -- that wait for a retry due. It skips tasks that somebody else has redriven, cancelled or archived since, tasks that
--- snooze, letters whose edit was reverted, and those that have expired meanwhile.
+-- snooze, letters whose edit was reverted, those that have expired meanwhile, and those that run once and are in doubt.
 create or replace function rdq._send_again(run rdq.run, task_ids uuid[]) returns rdq.run
 language plpgsql
 set enable_seqscan = off
@@ -260,7 +260,7 @@ declare
     select d.letter
     from unnest(task_ids) g (id)
     cross join lateral (select d as letter from rdq.dead d where d.task_id = g.id and (d.redrive_id = run.run_id and d.reason <> 'CANCELLED') is true limit 1) d
-    where not rdq._was_reverted(g.id, (d.letter).dead_at)
+    where not rdq._was_reverted(g.id, (d.letter).dead_at) and rdq._ban(g.id, (d.letter).life) is null
       and g.id not in (select rdq._expired_among(task_ids, clock_timestamp()) where rdq._leaves_expired(run))
   );
   failing constant uuid[] := array(

@@ -93,6 +93,10 @@ begin
   if letter.life > 0 then
     select h.first_no into first_no from rdq._life_counts(letter.task_id, letter.life, has_history => true) h;
   end if;
+  -- A revert has put this letter back, and its attempts lie in an earlier life.
+  if first_no is null then
+    return rdq._is_reason_of_doubt(letter.reason) or letter.error_class is not distinct from 'AMBIGUOUS';
+  end if;
   -- Reads attempt_pkey; a second time only if the life is longer than the first part.
   return exists (
     with early as materialized (

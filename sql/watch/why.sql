@@ -82,7 +82,7 @@ A `PENDING` task has the causes of `rdq.why_waiting` as its codes. The others ar
 - `stopping`: it is dead, but its handler may still run
 - `recovering`, `recovery_paused`, `recovery_stopped`: recovery follows it
 - `recovery_undecided`, `not_recovering`: recovery does not, or not yet; `kind` says why
-- `event_held`: its event of `on_dead` waits for the end of its recovery, which is in `until`
+- `event_held`: its event of `on_dead` waits for the end of its recovery, which is in `until`, or of a redrive
 - `denied`: the service answers 401, 402 or 403, and has accepted no task since, so credentials or billing may
   need a person
 - `pattern`: the attempts around it call for a person; `kind` is the code of `rdq.cause_advice`

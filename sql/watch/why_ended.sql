@@ -45,6 +45,11 @@ declare
     'out_of_order', nullif(is_strict and rdq._is_out_of_order(task.id, to_queue => null, to_handler => null), false),
     'may_have_happened', nullif(rdq._may_have_happened(letter), false)
   );
+  -- What a person should know who redrives it by its id.
+  times constant jsonb := jsonb_build_object(
+    'has_expired', (select true from rdq._expired_among(array[task.id], statement_timestamp()) limit 1),
+    'run_at', case when task.run_at > statement_timestamp() then task.run_at end
+  );
   -- The live task that holds this letter's dedupe key. While there is one, neither recovery nor a redrive sends the
   -- letter.
   holder uuid;
@@ -103,14 +108,17 @@ begin
     select 4, 0, r.* from rdq._why_released(task, letter.life) r
     where exists (select from prospect p where p.code = 'recovering')
     union all
-    select 5, 0, state, k.kind, null, death from death_kind k
+    select 5, 0, state, k.kind, null,
+      case when k.kind in ('attended', 'behind', 'snoozed') then death else death || times end
+    from death_kind k
   )
   select r.code, r.kind, r.not_before, r.facts from reason r order by r.rank, r.place;
   return query
-  select 'event_held', null, null::timestamptz, jsonb_build_object('until', coalesce(
-    (select r.until from rdq._may_recover(task.queue, array[task.id]) r),
-    least(e.held_until, e.dead_at + (select s.within from rdq._recover_setting(task.queue) s))
-  ))
+  select 'event_held', case when e.held_until is null then 'redrive' end, null::timestamptz,
+    jsonb_build_object('until', coalesce(
+      (select r.until from rdq._may_recover(task.queue, array[task.id]) r),
+      least(e.held_until, e.dead_at + (select s.within from rdq._recover_setting(task.queue) s))
+    ))
   from rdq._dead_event(task.id, task.queue, 'HELD') e
   where (rdq._on_dead(task.queue)).target is not null;
   if exists (select from rdq.stopping s where s.queue = task.queue) then

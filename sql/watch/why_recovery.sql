@@ -74,6 +74,10 @@ begin
     code := case kind when 'superseded' then kind else 'not_recovering' end;
     facts := facts || jsonb_build_object(
       'status', case kind when 'own_refusal' then rdq._status_of(leader.failure) end,
+      'announced', (
+        select true from rdq._dead_event(task.id, task.queue, 'SENT')
+        where kind not in ('off', 'announced') and (rdq._on_dead(task.queue)).target is not null
+      ),
       'given_up_at', case kind when 'old' then own.since + within end,
       'left_out', (select p.code from rdq._left_out_phrases() p where 'source_' || p.code = kind)
     );

@@ -48,7 +48,12 @@ begin
   summary := rdq._phrase(words.summary, facts, 'line')
     || rdq._phrase('[{has_checkpoint:if} A redrive would go on from its checkpoint.]', facts, 'line')
     || rdq._budget_words(facts);
-  advice := rdq._phrase(words.advice, facts, 'line');
+  advice := rdq._phrase(
+    words.advice || '[{announced:if} Check what the handler of on_dead has done before you redrive it.]'
+      '[{has_expired:if} Its deadline has passed, so check that a late result is still useful.]'
+      '[ A redrive keeps its start, which is {run_at:relative}, unless you give a run_at.]',
+    facts, 'line'
+  );
   select coalesce(jsonb_agg(jsonb_build_object('text', a.text, 'sql', s.sql || ';', 'command', (
     select jsonb_agg(p.word order by w.place)
     from string_to_table(a.command, ' ') with ordinality w (template, place)
@@ -339,6 +344,10 @@ as $$
     ('event_held', null, '{}',
       'Its event of on_dead is held until {until:utc}, so that recovery never sends it after that event.',
       'A cancel, an archive or a purge sends the event now.'),
+    ('event_held', 'redrive', '{}',
+      'Its event of on_dead is held until the redrives of its queue have ended, so that none sends it after that '
+        'event.',
+      'Let them finish, or cancel them.'),
     ('superseded', null, '{}',
       'Recovery is on, but does not take it: a newer task with its dedupe key has ended since it died.',
       'A redrive would send the old payload. Archive it unless you want that.'),

@@ -424,7 +424,7 @@ def test_every_warning_of_a_dry_run_gives_its_reason(db: Connection) -> None:
         "were skipped, or passed by their strict lane",
         "nothing guards this redrive",
         "failed as PERMANENT",
-        "failed as AMBIGUOUS",
+        "are in doubt",
         "which is still the newest that was seen",
         "have a dedupe key that a live task has now",
         "had a deadline that has passed",

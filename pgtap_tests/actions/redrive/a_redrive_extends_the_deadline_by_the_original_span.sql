@@ -1,7 +1,7 @@
 begin;
 \ir ../../helpers/common.psql
 \ir ../../helpers/time.psql
-select plan(11);
+select plan(12);
 
 select rdq.create_queue('q', '{"give_up_after": "2 hours"}');
 
@@ -37,12 +37,12 @@ select rdq.redrive(:'id', give_up_at => clock_timestamp() + interval '7 minutes'
 select is(pg_temp.minutes_left(:'id'), 7, 'an explicit deadline');
 select rdq.cancel(:'id');
 select rdq.redrive(:'id');
-select is(pg_temp.minutes_left(:'id'), 30, 'holds for that life only');
+select is(pg_temp.minutes_left(:'id'), 7, 'becomes its own');
 select rdq.cancel(:'id');
 
 select pg_temp.pass('10 days');
 select rdq.start_run('redrive', jsonb_build_object('task_ids', array[:'id'::uuid]), '{"slow_start": false}');
-select is(pg_temp.minutes_left(:'id'), 30, 'in bulk');
+select is(pg_temp.minutes_left(:'id'), 7, 'in bulk');
 select rdq.cancel(:'id');
 
 select rdq.submit('q', 'h', 'x', error => '{"class": "PERMANENT"}') as id \gset
@@ -57,6 +57,13 @@ select is(pg_temp.minutes_left(:'id'), null, 'no deadline stays none');
 select rdq.cancel(:'id');
 select rdq.redrive(:'id', give_up_at => clock_timestamp() + interval '7 minutes');
 select is(pg_temp.minutes_left(:'id'), 7, 'unless one is given');
+
+select rdq.cancel(:'id');
+select rdq.redrive(:'id', give_up_at => now() + '30 days');
+select rdq.cancel(:'id');
+select pg_temp.pass('10 days');
+select is(r.done, 1::bigint, 'a filter goes by the deadline that was given')
+from rdq.start_run('redrive', '{"dead_reason": "CANCELLED"}') r;
 
 select * from finish();
 rollback;

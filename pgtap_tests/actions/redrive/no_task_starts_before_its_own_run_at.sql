@@ -1,13 +1,15 @@
 begin;
 \ir ../../helpers/runs.psql
-select plan(16);
+select plan(23);
 
 select now() + '30 days' as later, now() + '31 days' as deadline \gset
 select rdq.submit('q', 'h', 's1', run_at => :'later', give_up_at => :'deadline') as id \gset
 select rdq.cancel(:'id');
 savepoint cancelled;
 
+select matches(advice, 'A redrive keeps its start', 'why says so') from rdq.why(:'id');
 select is(next_attempt_at, :'later', 'one task') from rdq.redrive(:'id');
+select matches(pg_temp.hint_of(format('select rdq.retry_now(%L)', :'id')), 'cancel it.*run_at', 'retry_now names the way');
 select is(give_up_at, :'deadline', 'which keeps its deadline') from rdq.due;
 rollback to cancelled;
 select throws_ok(
@@ -15,6 +17,9 @@ select throws_ok(
 );
 select rdq.redrive(:'id', run_at => now());
 select is(pg_temp.start(), 's1', 'a run_at of now runs it at once');
+select rdq.fail(l.task_id, l.claim_token, 'E', error_class => 'PERMANENT') from rdq.lease l;
+select rdq.redrive(:'id');
+select is(pg_temp.start(), 's1', 'and so does the next redrive');
 rollback to cancelled;
 select rdq.redrive(:'id', run_at => now() + '40 days');
 select rdq.cancel(:'id');
@@ -38,6 +43,14 @@ savepoint begun;
 select is(pg_temp.worked(:'run', 4), 'DONE 60', 'nor does it wait for them');
 select is((succeeded, state_reason), (30::bigint, '30 scheduled for later'::text), 'and they wait')
 from rdq.run_status(:'run');
+select is(is_over, true, 'no watch waits for them') from rdq.run_status(:'run');
+savepoint sent;
+update rdq.task set run_at = now() where id = :'id';
+select is(is_over, false, 'unless the time of one has come') from rdq.run_status(:'run');
+select rdq.cancel(:'id');
+select is((is_over, state_reason), (true, '29 scheduled for later'::text), 'and until it has ended')
+from rdq.run_status(:'run');
+rollback to sent;
 select is(reverted, 30::bigint, 'a revert takes them back') from rdq.revert_run(:'run');
 rollback to begun;
 select pg_temp.fail(pg_temp.start());
@@ -61,6 +74,10 @@ select is(due_at, :'later', 'it follows its head at its own time') from rdq.due 
 rollback to parked;
 select rdq.withdraw('q', 'k');
 select is(due_at, :'later', 'also if the head is withdrawn') from rdq.due where task_id = pg_temp.id('a2');
+
+rollback to cancelled;
+update rdq.task set run_at = now() - interval '2 days', give_up_at = now() - interval '1 day';
+select matches(advice, 'Its deadline has passed', 'why names a deadline that has passed') from rdq.why(:'id');
 
 select * from finish();
 rollback;

@@ -26,7 +26,7 @@ select pg_temp.die('bug', 'AMBIGUOUS', 'v2');
 select is(pg_temp.warnings('outage'), '{}', 'an outage that is over needs no warning');
 select ok(w[1] like '2 failed as PERMANENT: they will die again unless%', w[1]) from pg_temp.warnings('input') w;
 select is(cardinality(w), 1, 'nothing else is said: they died under an older version') from pg_temp.warnings('input') w;
-select ok(w[1] like '1 failed as AMBIGUOUS: its work may have been done%', w[1]) from pg_temp.warnings('bug') w;
+select ok(w[1] like '1 is in doubt: its work may have been done%', w[1]) from pg_temp.warnings('bug') w;
 select is(w[2], '1 died under code version v2, which is still the newest that was seen', 'and the version is the same')
 from pg_temp.warnings('bug') w;
 

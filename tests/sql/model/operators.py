@@ -139,6 +139,8 @@ class Operators(World):
             task.handler = to_handler or task.handler
             assert (status, life) == ("PENDING", task.life)
             now.or_later(task.first_start).found(due_at)
+            if give_up:
+                task.first_start, task.span = Window(due_at, due_at), give_up.low - due_at
             self.take_along([task])
 
     def take_along(self, sent: list[Task]) -> int:

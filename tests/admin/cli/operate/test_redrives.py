@@ -69,6 +69,13 @@ def test_the_bar_of_a_halt_counts_tasks_that_will_be_retried(
     assert "10/30" in terminal.output
 
 
+def test_a_watch_ends_when_only_scheduled_tasks_are_left(rdq: Rdq, db: Connection) -> None:
+    db.execute("select rdq.create_queue('later')")
+    db.execute("select rdq.cancel(rdq.submit('later', 'h', 'x', run_at => now() + '1 day'))")
+    watched = rdq("dlq", "redrive", "--dead-reason", "CANCELLED", "--yes", "--watch")
+    assert "only scheduled tasks are left" in watched.stdout
+
+
 def test_a_watch_ends_with_7_when_some_died_again(rdq: Rdq, dead: Dead, begin: Any) -> None:
     run_id = begin(10)
     dead.work(succeed=True, at_most=9)
