@@ -39,7 +39,8 @@ begin
 --   steps only add       A step is a file of migrations/. It creates tables, or alters one table, or builds indexes.
 --                        The functions of the last release work on the result, so "rdq-runner migrate" commits each
 --                        step by itself. No column is dropped, because that would stop a logical subscriber.
---   the protocol stays   A function that these clients call keeps its parameters and result, and is replaced in place.
+--   the protocol stays   A function that these clients call keeps its result, and gains only parameters with
+--                        defaults, as a last resort: a call in the instant of the commit may then need a repeat.
 --                        Any other may change or go: prune.sql drops its old form in the same transaction.
 --   old calls finish     A call that began before the commit may call new private functions after it. So a private
 --                        function that these clients reach keeps its parameters, result and meaning too, or gets a new
@@ -1882,9 +1883,17 @@ create table if not exists rdq.dead_event (
   primary key (task_id),
   check (state in ('HELD', 'DORMANT', 'SENT', 'UNKNOWN'))
 ) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
-create index if not exists dead_event_by_end on rdq.dead_event (queue, held_until) where state = 'HELD';
-create index if not exists dead_event_by_death on rdq.dead_event (queue, dead_at) where state = 'HELD';
-create index if not exists dead_event_by_key on rdq.dead_event (key_hash) where state = 'HELD' and key_hash is not null;
+
+-- "create index if not exists" would lock the table in every later installation too.
+do $$
+begin
+  if to_regclass('rdq.dead_event_by_end') is null then
+    create index dead_event_by_end on rdq.dead_event (queue, held_until) where state = 'HELD';
+    create index dead_event_by_death on rdq.dead_event (queue, dead_at) where state = 'HELD';
+    create index dead_event_by_key on rdq.dead_event (key_hash) where state = 'HELD' and key_hash is not null;
+  end if;
+end
+$$;
 
 -- The dead letters that retention may delete: see sql/upkeep/retention.sql.
 create index if not exists dead_to_retain on rdq.dead (queue, dead_at) where not coalesce(blocks, false);
@@ -5449,6 +5458,8 @@ end;
 --   the 5th TRANSIENT failure       EXHAUSTED
 --   the 2nd AMBIGUOUS failure       AMBIGUOUS
 --   the 3rd expired lease in a row  VANISHED
+--
+-- once_verdict is that of _once_verdict().
 create or replace function rdq._verdict(
   outcome text,
   error_class text,
@@ -5459,7 +5470,8 @@ create or replace function rdq._verdict(
   vanished bigint,
   vanish_limit integer,
   next_at timestamptz,
-  give_up_at timestamptz
+  give_up_at timestamptz,
+  once_verdict text default null
 ) returns text
 language sql immutable parallel safe
 return case
@@ -5469,7 +5481,7 @@ return case
   when error_class = 'AMBIGUOUS' and ambiguous >= ambiguous_attempts then 'AMBIGUOUS'
   when spent >= max_attempts and outcome = 'RELEASED' then 'UNROUTABLE'
   when spent >= max_attempts then 'EXHAUSTED'
-  when next_at > give_up_at then 'DEADLINE'
+  else coalesce(once_verdict, case when next_at > give_up_at then 'DEADLINE' end)
 end;
 
 -- Predicts _verdict(): returns one row with the number of attempts at which a task will die, and the dead reason, if
@@ -8396,18 +8408,20 @@ return case jsonb_typeof(value) when 'object' then coalesce(
 --
 -- The event of a letter that recovery may take is therefore held. A task's row in rdq.dead_event has a state:
 --
---   HELD      the event waits for held_until. A cancel, an archive or a purge sends it sooner
+--   HELD      the event waits for held_until. A cancel, an archive or a purge sends it sooner. If a person's redrive
+--             may still send the letter by then, both times become null, and it waits until its queue has no such run
 --   DORMANT   its time came after a delivery or a redrive. A revert of that redrive makes it HELD again
 --   SENT      recovery leaves the letter alone, whatever the settings become. An imported letter counts as SENT
 --   UNKNOWN   recovery has taken a letter without a row: one that died before on_dead was set, or before this table
 --             was there. Its event may have been sent, so it gets none in this life
 --
--- A withdrawal or a superseding success deletes a HELD row, and each new death replaces the row. A row says nothing
--- about a letter in another queue, to which a redrive has moved its task. Queues without on_dead have no rows.
+-- A withdrawal or a superseding success deletes a HELD row. Each new death replaces the row, unless it is SENT or
+-- UNKNOWN for that very life. A row says nothing about a letter in another queue, to which a redrive has moved its
+-- task. Queues without on_dead have no rows.
 --
 -- Locks. Whoever sends an event has locked the letter's ticket, and so has recovery before it reads the state. So only
--- one of them gets the letter. A row is written after its ticket was locked, except by a superseding success, which
--- skips what is locked.
+-- one of them gets the letter. A row is written after its ticket was locked. A superseding success waits for neither:
+-- if one is locked, it leaves a note in rdq.key_end, which the sender reads.
 
 -- Sends or holds the events of tasks that _bury() has just buried and counted.
 create or replace function rdq._tell_deaths(task_ids uuid[]) returns void
@@ -8422,7 +8436,7 @@ begin
   from unnest(task_ids) with ordinality as i (id, place)
   cross join lateral (select d as letter from rdq.dead d where d.task_id = i.id limit 1) d
   where (select t.headers ? 'rdq.event' from rdq.task t where t.id = i.id) is not true and (
-    select (e.state, e.queue, e.life) = ('UNKNOWN', (d.letter).queue, (d.letter).life)
+    select e.state in ('SENT', 'UNKNOWN') and (e.queue, e.life) = ((d.letter).queue, (d.letter).life)
     from rdq.dead_event e
     where e.task_id = i.id
   ) is not true;
@@ -8457,7 +8471,8 @@ begin
         end
       from rdq._may_recover(recovering.queue, recovering.task_ids) r
       cross join lateral (select d.* from rdq.dead d where d.task_id = r.task_id limit 1) d
-      on conflict on constraint dead_event_pkey do update set state = 'HELD', held_until = excluded.held_until
+      on conflict on constraint dead_event_pkey do update
+      set (state, dead_at, held_until) = ('HELD', coalesce(dead_event.dead_at, excluded.dead_at), excluded.held_until)
       returning dead_event.task_id
     )
     select held || array_agg(w.task_id) into held from written w;
@@ -8553,7 +8568,7 @@ declare
   );
 begin
   if held <> '{}' then
-    perform rdq._send_dead_events(array(
+    perform rdq._send_dead_events(rdq._without_done(array(
       select l.letter
       from (
         select d from rdq.dead d where d.task_id = any (held)
@@ -8562,7 +8577,7 @@ begin
       ) l (letter)
       cross join lateral rdq._dead_event((l.letter).task_id, (l.letter).queue, 'HELD') e
       order by e.dead_at, e.task_id
-    ));
+    )));
   end if;
 end
 $$;
@@ -8589,12 +8604,43 @@ begin
     letters := array(select d from rdq.dead d where d.task_id = any (due) and (d.queue = hook.queue) is true);
     update rdq.dead_event e set state = 'DORMANT' where e.task_id = any (due);
     -- Recovery is asked again, because "within" may have been raised.
-    perform rdq._send_dead_events(rdq._hold_dead_events(letters));
+    letters := rdq._hold_dead_events(rdq._without_done(letters));
+    perform rdq._send_dead_events(rdq._hold_for_redrives(hook.queue, rdq._hold_with_later(letters)));
     if cardinality(due) = most then
       again_in := '0';
     end if;
   end loop;
   return again_in;
+end
+$$;
+
+-- Returns the unfinished redrives of people that may send letters of a queue.
+create or replace function rdq._open_redrives(queue text) returns setof rdq.run
+language sql stable
+-- Inlined. Reads the index run_open.
+as $$
+  select r.*
+  from rdq.run r
+  where r.settled_at is null and r.finished_at is null and r.verb = 'redrive' and not r.is_recovery
+    and (coalesce(r.filter ->> 'queue' = queue, rdq._permitted(queue, r.queues)) or r.to_queue = queue)
+$$;
+
+-- Holds the events of those letters that an unfinished redrive may still send, and returns the others, in their order.
+-- Without times, a tick does not read them again meanwhile. The caller has locked letters and events.
+create or replace function rdq._hold_for_redrives(queue text, letters rdq.dead[]) returns rdq.dead[]
+language plpgsql
+-- Runs with the settings of _send_due_events().
+as $$
+declare
+  -- Besides what was dead at its start, a redrive sends what has died again, and what is parked behind either.
+  held constant uuid[] := array(
+    select l.task_id
+    from rdq._open_redrives(_hold_for_redrives.queue) r, unnest(letters) l
+    where l.dead_at <= r.began_at or l.redrive_id = r.run_id or l.reason = 'BEHIND'
+  );
+begin
+  update rdq.dead_event e set (state, dead_at, held_until) = ('HELD', null, null) where e.task_id = any (held);
+  return array(select l from unnest(letters) l where l.task_id not in (select unnest(held)));
 end
 $$;
 
@@ -8620,22 +8666,35 @@ declare
       select e.task_id from rdq.dead_event e
       where e.queue = name and e.state = 'HELD' and e.dead_at < oldest and (e.held_until > moment) is true
       order by e.dead_at
+    ) union all (
+      select e.task_id from rdq.dead_event e
+      where e.queue = name and e.state = 'HELD' and e.held_until is null
+        and not exists (select from rdq._open_redrives(name))
     )) e
     where (select true from rdq.lease l where l.task_id = e.task_id) is null and not rdq._is_out(e.task_id)
     limit most
   );
+begin
+  return case when due = '{}' then due else rdq._lock_held_events(due) end;
+end
+$$;
+
+-- Locks the tickets or successes of these tasks, then their held events, and returns the ids for which it has got both.
+-- It waits for no lock, and leaves out a task that runs or is out for an extra attempt.
+create or replace function rdq._lock_held_events(task_ids uuid[]) returns uuid[]
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+declare
   locked uuid[];
 begin
-  if due = '{}' then
-    return due;
-  end if;
-  locked := array(select d.task_id from rdq.dead d where d.task_id = any (due) for update skip locked)
-    || array(select d.task_id from rdq.due d where d.task_id = any (due) for update skip locked)
+  locked := array(select d.task_id from rdq.dead d where d.task_id = any (task_ids) for update skip locked)
+    || array(select d.task_id from rdq.due d where d.task_id = any (task_ids) for update skip locked)
     || array(
       select a.task_id from rdq.attempt a
-      where a.task_id = any (due) and (a.outcome = 'SUCCEEDED') is true for update skip locked
+      where a.task_id = any (task_ids) and (a.outcome = 'SUCCEEDED') is true for update skip locked
     )
-    || array(select a.task_id from rdq.archived a where a.task_id = any (due) for update skip locked);
+    || array(select a.task_id from rdq.archived a where a.task_id = any (task_ids) for update skip locked);
   return array(
     select e.task_id from rdq.dead_event e
     where e.task_id = any (locked) and (e.state = 'HELD' and not rdq._is_out(e.task_id)) is true
@@ -8654,19 +8713,41 @@ begin
 end
 $$;
 
+-- Lets the deaths that a revert is about to write stand for the letters that the redrive had sent. So a letter that has
+-- had its event, or may have, gets no second one and is as closed to recovery as it was. The caller has their tickets.
+create or replace function rdq._carry_dead_events(deaths rdq.dead[], letters rdq.dead[]) returns void
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+begin
+  insert into rdq.dead_event (task_id, queue, life, state)
+  select d.task_id, d.queue, d.life, coalesce(e.state, 'UNKNOWN')
+  from unnest(deaths) d
+  join unnest(letters) l on l.task_id = d.task_id
+  left join lateral (
+    select e.state from rdq.dead_event e where e.task_id = l.task_id and (e.queue = l.queue) is true limit 1
+  ) e on true
+  where (rdq._on_dead(d.queue)).queue is not null and coalesce(e.state in ('SENT', 'UNKNOWN'), d.queue = l.queue)
+  on conflict on constraint dead_event_pkey do update
+  set (queue, life, state) = (excluded.queue, excluded.life, excluded.state);
+end
+$$;
+
 -- Drops the held events of letters whose work a newer task has done. `ended` held the keys of tasks that have just
--- succeeded or died.
+-- succeeded or died. It waits for no lock. For an event that it cannot lock, it leaves a note to _without_done().
 create or replace function rdq._drop_superseded_events(ended rdq.dedupe[]) returns void
 language plpgsql
 -- Runs with the settings of _end_keys(). Reads dead_event_by_key.
 as $$
+declare
+  success record;
+  locked uuid[];
 begin
-  delete from rdq.dead_event e
-  where e.ctid = any (array(
-    select older.place
+  for success in
+    select k.queue, s.at, newer.key_hash, newer.created_at, older.task_ids
     from unnest(ended) k
     cross join lateral (
-      select t.handler, t.created_at from rdq.task t
+      select rdq._end_hash(k.key_hash, t.handler) as key_hash, t.created_at from rdq.task t
       where t.id = k.task_id
         and (select a.outcome from rdq.attempt a where a.task_id = t.id order by a.attempt_no desc limit 1)
           = 'SUCCEEDED'
@@ -8674,14 +8755,83 @@ begin
     ) newer
     cross join lateral rdq._last_start(k.task_id, newer.created_at) s (at)
     cross join lateral (
-      select o.ctid as place
+      select array_agg(o.task_id) as task_ids
       from rdq.dead_event o
-      where o.key_hash = rdq._end_hash(k.key_hash, newer.handler) and o.state = 'HELD'
-        and (o.queue = k.queue and o.dead_at < s.at) is true
+      where o.key_hash = newer.key_hash and o.state = 'HELD'
+        and (o.queue = k.queue and (o.dead_at < s.at or rdq._died_at(o.task_id) < s.at)) is true
         and (select t.created_at < newer.created_at from rdq.task t where t.id = o.task_id)
-      for update skip locked
     ) older
-  ));
+    where older.task_ids is not null
+  loop
+    locked := rdq._lock_held_events(success.task_ids);
+    delete from rdq.dead_event e where e.task_id = any (locked);
+    insert into rdq.key_end (queue, at, key_hash, created_at)
+    select success.queue, success.at, rdq._success_hash(success.key_hash), success.created_at
+    where cardinality(locked) < cardinality(success.task_ids);
+  end loop;
+end
+$$;
+
+-- Returns the key_end.key_hash of a note that a task with this hash has succeeded. No task has such a hash.
+create or replace function rdq._success_hash(key_hash bytea) returns bytea
+language sql immutable
+return key_hash || decode('01', 'hex');
+
+-- Drops the events that a superseding success could not lock, and returns the other letters, in their order. The caller
+-- has locked the letters and their events.
+create or replace function rdq._without_done(letters rdq.dead[]) returns rdq.dead[]
+language plpgsql
+-- Runs with the settings of its callers. Reads key_end_by_key.
+as $$
+declare
+  done constant uuid[] := array(
+    select l.task_id
+    from unnest(letters) l
+    cross join lateral (select e.key_hash, e.dead_at from rdq.dead_event e where e.task_id = l.task_id limit 1) e
+    cross join lateral (
+      select from rdq.key_end k
+      where k.key_hash = rdq._success_hash(e.key_hash)
+        and k.created_at > (select t.created_at from rdq.task t where t.id = l.task_id)
+        and (k.queue = l.queue and k.at > least(e.dead_at, l.dead_at)) is true
+      limit 1
+    ) k
+  );
+begin
+  delete from rdq.dead_event e where e.task_id = any (done);
+  return array(select l from unnest(letters) l where l.task_id <> all (done));
+end
+$$;
+
+-- Holds the events of these letters of one queue for as long as that of a later letter with their key and handler,
+-- whose delivery would do their work. Returns the others, in their order. The caller has locked letters and events.
+create or replace function rdq._hold_with_later(letters rdq.dead[]) returns rdq.dead[]
+language plpgsql
+-- Runs with the settings of _send_due_events(). Reads dead_event_by_key, once for each key.
+as $$
+declare
+  same_key record;
+  later rdq.dead_event;
+  held uuid[] := '{}';
+begin
+  for same_key in
+    select e.key_hash, array_agg(e.task_id) as task_ids
+    from rdq.dead_event e
+    where e.task_id = any (array(select l.task_id from unnest(letters) l)) and (e.key_hash <> '') is true
+    group by e.key_hash
+  loop
+    select max(o.dead_at), max(o.held_until) into later.dead_at, later.held_until
+    from rdq.dead_event o
+    where o.key_hash = same_key.key_hash and o.state = 'HELD' and (o.queue = letters[1].queue) is true;
+    -- The times only grow, so two events never hold each other for good.
+    with changed as (
+      update rdq.dead_event e set (state, dead_at, held_until) = ('HELD', later.dead_at, later.held_until)
+      where e.task_id = any (same_key.task_ids)
+        and ((e.dead_at, e.held_until) < (later.dead_at, later.held_until)) is true
+      returning e.task_id
+    )
+    select held || array_agg(c.task_id) into held from changed c;
+  end loop;
+  return array(select l from unnest(letters) l where l.task_id not in (select unnest(held)));
 end
 $$;
 
@@ -9162,8 +9312,9 @@ end
 $$;
 
 -- Tells whether the work of a submitted failure may have been done, and its task runs once.
-create or replace function rdq._awaits_a_person(error jsonb, queue text, handler text, max_attempts integer)
-returns boolean
+create or replace function rdq._awaits_a_person(
+  error jsonb, queue text, handler text, max_attempts integer default null
+) returns boolean
 language plpgsql stable
 as $$
 declare
@@ -9361,22 +9512,20 @@ begin
         when this.is_snooze then
           rdq._snooze_verdict(rdq._counted_snoozes(ending.detail), ending.not_before, ending.give_up_at)
         -- _verdict() reads ambiguous only if this attempt counts as such, and vanished only if this lease has expired.
-        else coalesce(
-          rdq._verdict(
-            outcome => ending.outcome,
-            error_class => this.counted_class,
-            spent => this.spent,
-            max_attempts => (task.policy).max_attempts,
-            ambiguous => tally.ambiguous + (ending.started_at is not null)::integer,
-            ambiguous_attempts => (task.policy).ambiguous_attempts,
-            vanished => tally.vanished + 1,
-            -- A reclaim has marked the task as a mere suspect (suspect.sql). Another task may have crashed the worker,
-            -- so ignore vanish_limit; only max_attempts applies.
-            vanish_limit => case when ending.detail ? 'suspect' then no_limit else (task.policy).vanish_limit end,
-            next_at => retry.due_at,
-            give_up_at => ending.give_up_at
-          ),
-          rdq._once_verdict(
+        else rdq._verdict(
+          outcome => ending.outcome,
+          error_class => this.counted_class,
+          spent => this.spent,
+          max_attempts => (task.policy).max_attempts,
+          ambiguous => tally.ambiguous + (ending.started_at is not null)::integer,
+          ambiguous_attempts => (task.policy).ambiguous_attempts,
+          vanished => tally.vanished + 1,
+          -- A reclaim has marked the task as a mere suspect (suspect.sql). Another task may have crashed the worker, so
+          -- ignore vanish_limit; only max_attempts applies.
+          vanish_limit => case when ending.detail ? 'suspect' then no_limit else (task.policy).vanish_limit end,
+          next_at => retry.due_at,
+          give_up_at => ending.give_up_at,
+          once_verdict => rdq._once_verdict(
             rdq._runs_once(task.policy, task.handler, task.max_attempts),
             ending.outcome, this.error_class, ending.error_type, ending.detail
           )
@@ -9614,8 +9763,9 @@ $$;
 --   complete  with fingerprint, handler, lane and error, for a task that is dead on arrival and holds no dedupe key
 --
 -- A caller sets blocks to false, in all deaths or in none, if the letters must not block their lanes. _withdraw() does
--- that, and so does the submit of a call that its caller has cancelled (cancelled_call.sql).
-create or replace function rdq._bury(deaths rdq.dead[]) returns void
+-- that, and so does the submit of a call that its caller has cancelled (cancelled_call.sql). Such calls
+-- come with one handler and one own_max_attempts, because a serializable submit must not read rdq.task.
+create or replace function rdq._bury(deaths rdq.dead[], own_max_attempts integer default null) returns void
 language plpgsql
 set enable_seqscan = off
 set enable_nestloop = on
@@ -9808,7 +9958,7 @@ begin
   -- 6. Announce the deaths: with NOTIFY rdq_dead if the queue has notify, and as events if it has on_dead, which may
   -- be held (dead_event.sql). A queue that has had on_dead may still have rows there, which these deaths outdate.
   -- Deaths that block nothing and hold no key may be a batch of cancelled calls, for which the first one stands.
-  if blocks_nothing and keyed_ids is null and rdq._is_silent_cancelled_call(deaths[1]) then
+  if blocks_nothing and keyed_ids is null and rdq._is_silent_cancelled_call(deaths[1], own_max_attempts) then
     return;
   end if;
   if has_on_dead then
@@ -9834,14 +9984,17 @@ end
 $$;
 
 -- Tells whether a death is that of a cancelled call, and needs no announcement. Such a call may have had its effect. So
--- it is announced if its handler runs once, which leaves each such doubt to a person.
-create or replace function rdq._is_silent_cancelled_call(death rdq.dead) returns boolean
+-- it is announced if it runs once, which leaves each such doubt to a person.
+create or replace function rdq._is_silent_cancelled_call(death rdq.dead, own_max_attempts integer default null)
+returns boolean
 language plpgsql stable
 -- Runs with the settings of _bury().
 as $$
 begin
   if death.error_type = rdq._cancelled_call_type() then
-    return not rdq._runs_once(rdq._handler_policy(death.queue, death.handler), death.handler, max_attempts => null);
+    return not rdq._runs_once(
+      rdq._handler_policy(death.queue, death.handler, own_max_attempts), death.handler, own_max_attempts
+    );
   end if;
   return false;
 end
@@ -10638,6 +10791,7 @@ declare
   is_serializable constant boolean := rdq._is_serializable();
   known constant uuid[] := case when is_serializable then rdq._probe_ids(tasks) end;
   only_waiting constant boolean := rdq._dedupes_waiting(array[tasks[1].queue]) <> '{}';
+  is_strict constant boolean := (rdq._queue(tasks[1].queue)).lane_order = 'strict';
   keyed record;
   moment constant timestamptz := clock_timestamp();
   holder uuid;
@@ -10653,6 +10807,7 @@ begin
   for keyed in
     select
       t.id, t.queue, h.key_hash, t.handler, greatest(t.run_at, moment) as start_at, t.ordinality,
+      is_strict and t.lane is not null as in_order,
       t.error is not null and (select f.error_class from rdq._read_failure(t.error, t.queue) f) = 'PERMANENT' as dies_at_once
     from unnest(errors, tasks) with ordinality as t (error)
     cross join lateral (select rdq._key_hash(t.dedupe_key) as key_hash) h
@@ -10661,15 +10816,22 @@ begin
       -- A join would drop the failure, and nobody would learn that the work may have been done.
       and (t.error is null or not rdq._awaits_a_person(t.error, t.queue, t.handler, t.max_attempts))
       and t.error ->> 'type' is distinct from rdq._cancelled_call_type()
-    order by h.key_hash, t.handler, t.ordinality
+    order by h.key_hash, case when not is_strict then t.handler end, t.ordinality
   loop
     if keyed.key_hash = last_hash and keyed.handler = last_handler and keyed.start_at >= last_start_at then
       ids[keyed.ordinality] := last_holder;
       continue;
     end if;
     holder := rdq._join_or_take(
-      keyed.queue, keyed.key_hash, keyed.handler, keyed.start_at,
-      taker => case when not keyed.dies_at_once then keyed.id end, only_waiting => only_waiting
+      keyed.queue, keyed.key_hash,
+      -- In a strict lane, "on, off, on" must end with "on". Without a handler, nothing is joined.
+      handler => case
+        when not keyed.in_order then keyed.handler
+        when keyed.key_hash = last_hash then case when keyed.handler = last_handler then keyed.handler end
+        when not rdq._ends_with_other_handler(keyed.queue, keyed.key_hash, keyed.handler) then keyed.handler
+      end,
+      start_at => keyed.start_at, taker => case when not keyed.dies_at_once then keyed.id end,
+      only_waiting => only_waiting
     );
     if holder is null then
       continue when keyed.dies_at_once;
@@ -10682,6 +10844,32 @@ begin
     last_start_at := keyed.start_at;
     last_holder := holder;
   end loop;
+end
+$$;
+
+-- Tells whether the last holder of a key in its lane has another handler.
+create or replace function rdq._ends_with_other_handler(queue text, key_hash bytea, handler text) returns boolean
+language plpgsql
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  -- A key may have thousands of holders. If so many have one handler, the others are not read.
+  sample constant integer := 64;
+begin
+  if rdq._is_serializable() and not rdq._probe_key(queue, key_hash) and rdq._holder_with_suffix(key_hash) is null then
+    return false;
+  end if;
+  return exists (
+    select from (select h.task_id from rdq._holders(queue, key_hash) h order by h.key_hash limit sample) h
+    where (select t.handler from rdq.task t where t.id = h.task_id) <> handler collate "C"
+  ) and handler collate "C" <> (
+    select t.handler
+    from rdq._holders(queue, key_hash) h
+    cross join lateral (select t.handler, t.seq from rdq.task t where t.id = h.task_id limit 1) t
+    order by t.seq desc nulls last
+    limit 1
+  );
 end
 $$;
 
@@ -10995,15 +11183,16 @@ $$;
 -- _conclude() does this job for the failures of workers. It reads each task and its history, which would make
 -- serializable submits abort each other. So all that is known of a task comes here in the arguments.
 
--- Records attempt 1 of new tasks of one queue, and writes their tickets. The first four arrays have an element for
--- each task, whose error is errors[number]. taken_keys are the ids of the tasks that have just taken a dedupe key.
+-- Records attempt 1 of new tasks of one queue, and writes their tickets. All arrays but errors and taken_keys have an
+-- element for each task, whose error is errors[number]. taken_keys are the ids of the tasks that have just taken a
+-- dedupe key.
 create or replace function rdq._fail_submitted(
   tickets rdq._ticket[],
   handlers text[],
-  own_max_attempts integer[],
   numbers integer[],
   errors jsonb[],
-  taken_keys uuid[]
+  taken_keys uuid[],
+  own_max_attempts integer[] default null
 ) returns void
 language plpgsql
 -- Runs with the settings of _admit().
@@ -11146,12 +11335,20 @@ begin
   from dying
   join cause on (cause.number, cause.handler, cause.dead_reason) = (dying.number, dying.handler, dying.dead_reason);
 
-  -- 5. Release their dedupe keys, and insert them into rdq.dead. One call of _bury() takes one value of blocks.
+  -- 5. Release their dedupe keys, and insert them into rdq.dead. One call of _bury() takes one value of blocks, and
+  -- cancelled calls of one policy.
   perform rdq._end_keys(array_agg(death.task_id))
   from unnest(deaths) death
   where death.task_id in (select unnest(taken_keys))
   having count(*) > 0;
-  perform rdq._bury(array_agg(death)) from unnest(deaths) death group by death.blocks;
+  perform rdq._bury(array_agg(death), cancelled.max_attempts)
+  from unnest(deaths) death
+  left join (
+    select item.task_id, item.handler, item.max_attempts
+    from unnest(dead_reasons, handlers, own_max_attempts, tickets) item (dead_reason, handler, max_attempts)
+    where item.dead_reason = 'CANCELLED'
+  ) cancelled on cancelled.task_id = death.task_id
+  group by death.blocks, cancelled.handler, cancelled.max_attempts;
 end
 $$;
 
@@ -11380,8 +11577,8 @@ begin
     end if;
     if failed_tickets is not null then
       perform rdq._fail_submitted(
-        failed_tickets, failed_handlers, failed_max_attempts, failed_error_numbers, errors,
-        taken_keys => new_key_holders
+        failed_tickets, failed_handlers, failed_error_numbers, errors,
+        taken_keys => new_key_holders, own_max_attempts => failed_max_attempts
       );
     end if;
 
@@ -13209,6 +13406,10 @@ begin
       order by p.seq
       for update
     );
+    -- Under an old snapshot, this fails (40001) if an event was sent since.
+    perform from rdq.dead_event e
+    where e.task_id = any (array(select l.task_id from unnest(locked) l))
+    for update skip locked;
     with taken as (
       delete from rdq.dead x
       where x.task_id = any (array(
@@ -13906,13 +14107,28 @@ begin
 end
 $$;
 
+-- Tells whether a dead reason says that the task may have had its effect. A revert keeps that reason, although the
+-- attempt in doubt then lies in an earlier life.
+create or replace function rdq._is_reason_of_doubt(reason text) returns boolean
+language sql immutable
+return coalesce(reason in ('AMBIGUOUS', 'VANISHED'), false);
+
 -- Returns the dead reason with which a stored task awaits a person, because it runs once and may have had its effect in
--- this life; otherwise null.
+-- this life, or before a redrive that was reverted; otherwise null.
 create or replace function rdq._ban(task_id uuid, life integer) returns text
-language sql stable
-return case when (rdq._task_policy(task_id, for_recovery => true)).ambiguous_attempts = 1
-  then rdq._once_verdict_of_life(task_id, life)
-end;
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  return case when (rdq._task_policy(task_id, for_recovery => true)).ambiguous_attempts = 1 then coalesce(
+    rdq._once_verdict_of_life(task_id, life),
+    (
+      select d.reason from rdq.dead d
+      where d.task_id = _ban.task_id and (d.life = _ban.life and rdq._is_reason_of_doubt(d.reason)) is true
+    )
+  ) end;
+end
+$$;
 
 -- Decides the reason for which a task that has spent so much must die instead of starting; null lets it start. The
 -- arguments between life and spent are those of _policy().
@@ -28265,6 +28481,10 @@ begin
   if letter.life > 0 then
     select h.first_no into first_no from rdq._life_counts(letter.task_id, letter.life, has_history => true) h;
   end if;
+  -- A revert has put this letter back, and its attempts lie in an earlier life.
+  if first_no is null then
+    return rdq._is_reason_of_doubt(letter.reason) or letter.error_class is not distinct from 'AMBIGUOUS';
+  end if;
   -- Reads attempt_pkey; a second time only if the life is longer than the first part.
   return exists (
     with early as materialized (
@@ -33682,9 +33902,9 @@ the task or its times, because they may need that change too.
 - `patch`: instead of `payload`, a JSON merge patch (RFC 7396): its members replace those of the payload, and null
   removes one. All else stays, also what is hidden from you. Neither may contain `"[rdq:redacted]"`.
 - `run_at`: the earliest start. By default it is the task''s own `run_at`, or now if that has passed. `now()` runs a
-  scheduled task at once. A later time becomes its own `run_at`, and its own deadline moves along.
-- `give_up_at`: the new deadline. By default the task gets as much time as it had at first. A task that was
-  submitted after its own deadline needs this argument.
+  scheduled task at once. The time that you give becomes its own `run_at`, and its own deadline moves along.
+- `give_up_at`: the new deadline, which becomes the task''s own. By default it gets as much time as it had before.
+  A task that was submitted after its own deadline needs this argument.
 - `to_queue`, `to_handler`, `to_handler_version`: send the task to another place, permanently. Only its admins may move
   a task out of a queue that has the setting `redact`. The payload must fit the `max_payload_bytes` of the new queue.
 - `if_life`: the `redrive_count` that you have seen. The call is refused if somebody else has
@@ -33785,7 +34005,7 @@ begin
   then
     perform rdq._refuse_checkpoint(format('task %s has a checkpoint', task.id));
   end if;
-  perform rdq._reschedule(task, run_at, give_up_at) where run_at > clock_timestamp();
+  perform rdq._reschedule(task, moved.due_at, give_up_at) where num_nonnulls(run_at, give_up_at) > 0;
   perform rdq._audit(
     'redrive', queue => task.queue, task_id => task.id, reason => reason, before => edit.before, after => edit.after
   );
@@ -34306,7 +34526,13 @@ begin
     perform rdq._task(task.id);
     raise sqlstate 'RD004' using
       message = format('task %s is %s; nothing was changed', task.id, replace(status, 'PENDING', 'PENDING, but has not failed')),
-      hint = 'Only a task that waits for a retry can be retried now. Redrive a dead letter.';
+      hint = 'Only a task that waits for a retry can be retried now.' || case
+        when status = 'DEAD' then ' Redrive a dead letter.'
+        when ticket.due_at > clock_timestamp() then
+          ' To run a scheduled task now, cancel it, which counts as a death for on_dead, and redrive it with a run_at '
+          'of now.'
+        else ''
+      end;
   end if;
   if next_attempt_at < ticket.due_at then
     perform rdq._audit('retry_now', queue => ticket.queue, task_id => task.id, reason => reason,
@@ -35092,8 +35318,8 @@ begin
 end
 $$;
 
--- Makes a later start that a redrive has given the task's own run_at, so that the next redrive keeps it too. Its own
--- deadline moves along, and so its span stays; a task without a span gets give_up_at.
+-- Makes the times that a person has given to a redrive the task's own, so that the next redrive goes by them. run_at is
+-- the start of the new life. Without a give_up_at, its own deadline moves along, and so its span stays.
 create or replace function rdq._reschedule(task rdq.task, run_at timestamptz, give_up_at timestamptz) returns void
 language plpgsql
 as $$
@@ -35102,10 +35328,7 @@ declare
 begin
   update rdq.task t
   set run_at = _reschedule.run_at,
-    give_up_at = case
-      when span > interval '0' then _reschedule.run_at + span
-      when span is not null then _reschedule.give_up_at
-    end
+    give_up_at = coalesce(_reschedule.give_up_at, _reschedule.run_at + span)
   where t.id = task.id;
 end
 $$;
@@ -35325,8 +35548,8 @@ begin
       case when latest.is_snooze and latest.extra is null and (t.letter).task_id is null then 'no_failure' end,
       rdq._recovery_exclusion(
         t.policy, t.letter, t.failure, is_recent => t.since >= oldest, is_late => t.give_up_at <= moment,
-        may_have_happened =>
-          (t.policy).ambiguous_attempts = 1 and rdq._once_verdict_of_life(t.id, t.life) is not null
+        may_have_happened => (t.policy).ambiguous_attempts = 1
+          and (rdq._is_reason_of_doubt((t.letter).reason) or rdq._once_verdict_of_life(t.id, t.life) is not null)
       ),
       case
         when t.may_be_stale and rdq._is_superseded(t.id) then 'superseded'
@@ -36362,6 +36585,9 @@ declare
   );
   all_queues constant text[] := array(select q.queue from rdq.queue q);
   waiting_queues constant text[] := array(select q.queue from rdq.queue q where rdq._waits_for_dead(q));
+  holding_queues constant text[] := array(
+    select q.queue from rdq.recovery_queue q where (rdq._on_dead(q.queue)).target is not null
+  );
   selection constant jsonb := rdq._criteria(run);
   uncaused constant jsonb := selection - '{cause,except_reason}'::text[];
   -- Deadlines and dedupe keys are in rdq.task, where a lookup reads four pages. So only one task in every "stride" is
@@ -36373,29 +36599,38 @@ declare
   about constant text := case when stride > 1 then 'about ' end;
   -- A shorter deadline gets a warning: even a healthy worker may take this long to poll again, or to have a free slot.
   short constant interval := '10 seconds';
+  -- Doubt is read from a letter's attempts, which costs more. So where there is a sample, a hundredth of it must do.
+  doubt_stride constant integer := case when stride > 1 then 100 * stride else 1 end;
+  -- That may miss a few letters in doubt. If it has none, so many of the likeliest are looked at.
+  most_suspects constant integer := 100;
 begin
   return array(
     with sample as materialized (
-      select d.task_id, d.queue, d.life, d.blocks from rdq._letters_of(run, selection, task_ids) d
+      select d.task_id, d.queue, d.life, d.blocks, rdq._letter(d) as letter
+      from rdq._letters_of(run, selection, task_ids) d
       where uuid_hash_extended(d.task_id, 0) % stride = 0
     )
     select concat(w.about, w.count, ' ', format(rdq._inflected(w.words, w.count::bigint), c.versions))
     from (
       select
         sum(d.size) filter (where d.error_class = 'PERMANENT') as permanent,
-        sum(d.size) filter (where d.error_class = 'AMBIGUOUS') as ambiguous,
         sum(d.size) filter (where d.is_newest) as same_version,
         string_agg(distinct d.code_version, ', ') filter (where d.is_newest) as versions
       from (
         select d.error_class, d.code_version, d.code_version = newest ->> coalesce(run.to_queue, d.queue), d.size
         from jsonb_to_recordset(counts) d (queue text, reason text, error_class text, code_version text collate "C", size bigint)
-        -- AMBIGUOUS warns that the work may have been done. That does not apply to a broker's letter (DEAD_LETTERED),
-        -- whose consumer knew that it had failed.
+        -- These classes may mean a bug. A broker's letter (DEAD_LETTERED) is AMBIGUOUS whatever its error was.
         where d.error_class = 'PERMANENT' or (d.error_class = 'AMBIGUOUS' and d.reason <> 'DEAD_LETTERED')
       ) d (error_class, code_version, is_newest, size)
     ) c
     cross join (
       select
+        least(doubt_stride * count(*) filter (
+          where case when uuid_hash_extended(d.task_id, 0) % doubt_stride = 0 then rdq._may_have_happened(d.letter) end
+        ), run.matched) as in_doubt,
+        least(stride * count(*) filter (
+          where d.queue = any (holding_queues) and (select true from rdq._dead_event(d.task_id, d.queue, 'SENT'))
+        ), run.matched) as announced,
         least(stride * count(*) filter (where t.give_up_at < clock_timestamp() and t.span > interval '0'), run.matched) as too_late,
         least(stride * count(*) filter (where t.span <= interval '0'), run.matched) as no_span,
         least(stride * count(*) filter (where t.run_at > clock_timestamp()), run.matched) as scheduled,
@@ -36460,10 +36695,20 @@ begin
         ((run.left_out -> 'out_of_order')::bigint, null,
           '{is|are} left out, because {its|their} strict lane has gone on: to send {it|them} anyway, allow a redrive out of order'),
         (case when run.to_queue is null and rdq._takes_parked(run) then p.followed end, null,
-          '{has|have} parked letters behind {it|them}, which will follow'),
+          '{has|have} parked letters behind {it|them}, which will follow even if they have had their on_dead event'),
         (c.permanent, null,
           'failed as PERMANENT: {it|they} will die again unless the code, the service that it calls or the payload has changed'),
-        (c.ambiguous, null, 'failed as AMBIGUOUS: {its|their} work may have been done already, and a redrive may do it again'),
+        (coalesce(nullif(s.in_doubt, 0), (
+          select count(*) filter (where rdq._may_have_happened(d.letter))
+          from (
+            select rdq._letter(d) as letter from rdq._letters_of(run, selection, task_ids) d
+            where stride > 1 and counts @? '$[*] ? (@.error_class == "AMBIGUOUS" || @.reason == "AMBIGUOUS"
+              || @.reason == "VANISHED")' and (d.error_class = 'AMBIGUOUS' or rdq._is_reason_of_doubt(d.reason))
+            limit most_suspects
+          ) d
+        )), about, '{is|are} in doubt: {its|their} work may have been done already, and a redrive may do it again'),
+        (s.announced, about,
+          '{has had its|have had their} on_dead event: check what its handler has done, such as a refund'),
         (c.same_version, null, 'died under code version %s, which is still the newest that was seen'),
         (s.key_held, about, '{has|have} a dedupe key that a live task has now: {it|they} will be skipped'),
         (s.withdrawn, about, '{was|were} withdrawn and will be skipped: to redrive {it|them}, select {it|them} by id'),
@@ -37418,7 +37663,7 @@ $$;
 
 -- Sends again the tasks that failed in an earlier round of a resumed run: redrives those that are dead, and makes those
 -- that wait for a retry due. It skips tasks that somebody else has redriven, cancelled or archived since, tasks that
--- snooze, letters whose edit was reverted, and those that have expired meanwhile.
+-- snooze, letters whose edit was reverted, those that have expired meanwhile, and those that run once and are in doubt.
 create or replace function rdq._send_again(run rdq.run, task_ids uuid[]) returns rdq.run
 language plpgsql
 set enable_seqscan = off
@@ -37431,7 +37676,7 @@ declare
     select d.letter
     from unnest(task_ids) g (id)
     cross join lateral (select d as letter from rdq.dead d where d.task_id = g.id and (d.redrive_id = run.run_id and d.reason <> 'CANCELLED') is true limit 1) d
-    where not rdq._was_reverted(g.id, (d.letter).dead_at)
+    where not rdq._was_reverted(g.id, (d.letter).dead_at) and rdq._ban(g.id, (d.letter).life) is null
       and g.id not in (select rdq._expired_among(task_ids, clock_timestamp()) where rdq._leaves_expired(run))
   );
   failing constant uuid[] := array(
@@ -37884,6 +38129,26 @@ as $$
 begin
   -- Reads the index batch_put_off.
   return (select coalesce(sum(b.size), 0) from rdq.batch b where b.run_id = run.run_id and b.waits_for = 'run_at');
+end
+$$;
+
+-- Tells whether all undecided tasks of a redrive, if it has any, wait for their own run_at.
+create or replace function rdq._awaits_only_scheduled(run rdq.run) returns boolean
+language plpgsql stable
+-- Runs with the planner settings of run_status(). Reads the index redriven_undecided.
+as $$
+declare
+  most_read constant integer := 1000;
+begin
+  if rdq._undecided(run) = 0 or rdq._undecided(run) > rdq._scheduled_by(run) then
+    return rdq._undecided(run) = 0;
+  end if;
+  -- The counts are not enough, because the time of some may have come.
+  return not exists (
+    select
+    from (select o.task_id from rdq.redriven o where o.redrive_id = run.run_id and o.outcome is null limit most_read) o
+    where (select t.run_at > statement_timestamp() from rdq.task t where t.id = o.task_id) is not true
+  );
 end
 $$;
 
@@ -38563,7 +38828,8 @@ $$;
 
 comment on function rdq.resume_run(uuid, text, timestamptz) is
 'Continues a run that is paused or has halted. A halted redrive is judged only by what happens from now on. A slow start begins with
-ten tasks again, and takes along those of its tasks that are failing or have died.
+ten tasks again, and takes along those of its tasks that are failing or have died. A task that runs once and may have
+had its effect stays dead.
 
 `seen_at` is the time at which you looked: the call is refused if the run has halted or was paused since.
 
@@ -38692,7 +38958,8 @@ $$;
 --
 -- rdq.redriven keeps the row that each task had in rdq.dead. A task that has not run yet gets that row back, which is
 -- not counted or announced as a death. A task that has failed again and waits for a retry becomes a new dead letter,
--- with that failure as its cause. If the redrive has edited payloads, the old ones come from the audit.
+-- with that failure as its cause. It gets no second event of on_dead, and stays with a person if it was in doubt or has
+-- had its event. If the redrive has edited payloads, the old ones come from the audit.
 
 create or replace function rdq.revert_run(run_id uuid, reason text default null)
 returns table (reverted bigint, skipped bigint, skipped_why jsonb, summary text)
@@ -38808,6 +39075,7 @@ declare
   queues text[];
   unrun rdq.redriven[];
   deaths rdq.dead[];
+  old_letters rdq.dead[];
   backoffs rdq._ticket[];
   untouched uuid[];
   unedited uuid[];
@@ -38846,7 +39114,10 @@ begin
     else
       -- The new dead letter gets the reason of the old one. A redrive of an earlier release did not keep the old
       -- letter, so the reason is then derived from the last error class.
+      -- A ban comes first, because only the reason carries it into this life.
+      old_letters := old_letters || (task.sent).letter;
       deaths := deaths || rdq._new_death(task.id, task.queue, (task.sent).life, coalesce(
+        case when (task.sent).letter.reason <> 'CANCELLED' then rdq._ban(task.id, (task.sent).letter.life) end,
         (task.sent).letter.reason, case (select a.error_class from rdq.attempt a where a.task_id = task.id order by a.attempt_no desc limit 1)
           when 'PERMANENT' then 'PERMANENT' else 'EXHAUSTED'
         end
@@ -38857,6 +39128,7 @@ begin
   delete from rdq.due d where d.task_id = any (untouched || array(select x.task_id from unnest(deaths) x));
   update rdq.redriven o set outcome = 'CANCELLED' where o.task_id = any (untouched) and (o.redrive_id = run.run_id and o.outcome is null) is true;
   perform rdq._schedule(backoffs, ahead => '0') where backoffs is not null;
+  perform rdq._carry_dead_events(deaths, old_letters) where deaths is not null;
   perform rdq._bury(deaths) where deaths is not null;
   perform rdq._put_back_letters(run, unrun) where unrun is not null;
   return query
@@ -39221,12 +39493,12 @@ as $$
     nullif(concat_ws(
       '; ', coalesce(rdq._wait_in_words(w.code), r.state_reason),
       case when w.code in ('window', 'outcomes') then rdq._snoozes_in_words(r) end,
-      case when t.undecided > 0 then nullif(rdq._scheduled_by(r), 0) || ' scheduled for later' end,
+      case when t.undecided > 0 then nullif(least(rdq._scheduled_by(r), t.undecided), 0) || ' scheduled for later' end,
       nullif(r.reverted, 0) || ' taken back by a revert'
     ), ''),
     t.matched, t.done, t.matched - t.done - t.skipped,
     t.skipped, r.skipped_why, r.left_out, t.succeeded, t.died, t.cancelled, t.undecided, rdq._window_size(r), h.held_up_by,
-    rdq.cause_name(t.filter), s.*, o.*, t.state <> 'RUNNING' and (t.state <> 'DONE' or t.undecided = 0),
+    rdq.cause_name(t.filter), s.*, o.*, t.state <> 'RUNNING' and (t.state <> 'DONE' or rdq._awaits_only_scheduled(r)),
     t.state = 'RUNNING' and h.held_up_by is null and r.window_growth is not null,
     array(
       select c.control
@@ -39291,7 +39563,8 @@ comment on function rdq.run_status(uuid) is
 - `still_dead`: how many of those that died again are dead letters of this redrive now, up to 1,000
 - `presumed`, `sent_to`, `window_ends_at`, `intake_missing`, `unheard`: for a broker''s letters, whether `ALL` or `SOME` successes are presumed,
   where messages wait and until when, whether a source lacks its intake, and the destinations whose consumer shows no life
-- `is_over`: nothing more happens without a person. `may_halt`: failures would halt it soon.
+- `is_over`: nothing more happens without a person, except that scheduled tasks run at their time.
+  `may_halt`: failures would halt it soon.
 - `controls`: what can be done to it now: `pause`, `resume`, `alter`, `cancel`, `revert`, and `send_again`, which is a new redrive with the
   filter `redrive_id`. `on_resume` says how it would go on.
 - `edit`, `patch`: how it edits payloads. The patch is shown as a payload would be.
@@ -46481,7 +46754,7 @@ A `PENDING` task has the causes of `rdq.why_waiting` as its codes. The others ar
 - `stopping`: it is dead, but its handler may still run
 - `recovering`, `recovery_paused`, `recovery_stopped`: recovery follows it
 - `recovery_undecided`, `not_recovering`: recovery does not, or not yet; `kind` says why
-- `event_held`: its event of `on_dead` waits for the end of its recovery, which is in `until`
+- `event_held`: its event of `on_dead` waits for the end of its recovery, which is in `until`, or of a redrive
 - `denied`: the service answers 401, 402 or 403, and has accepted no task since, so credentials or billing may
   need a person
 - `pattern`: the attempts around it call for a person; `kind` is the code of `rdq.cause_advice`
@@ -47022,6 +47295,11 @@ declare
     'out_of_order', nullif(is_strict and rdq._is_out_of_order(task.id, to_queue => null, to_handler => null), false),
     'may_have_happened', nullif(rdq._may_have_happened(letter), false)
   );
+  -- What a person should know who redrives it by its id.
+  times constant jsonb := jsonb_build_object(
+    'has_expired', (select true from rdq._expired_among(array[task.id], statement_timestamp()) limit 1),
+    'run_at', case when task.run_at > statement_timestamp() then task.run_at end
+  );
   -- The live task that holds this letter's dedupe key. While there is one, neither recovery nor a redrive sends the
   -- letter.
   holder uuid;
@@ -47080,14 +47358,17 @@ begin
     select 4, 0, r.* from rdq._why_released(task, letter.life) r
     where exists (select from prospect p where p.code = 'recovering')
     union all
-    select 5, 0, state, k.kind, null, death from death_kind k
+    select 5, 0, state, k.kind, null,
+      case when k.kind in ('attended', 'behind', 'snoozed') then death else death || times end
+    from death_kind k
   )
   select r.code, r.kind, r.not_before, r.facts from reason r order by r.rank, r.place;
   return query
-  select 'event_held', null, null::timestamptz, jsonb_build_object('until', coalesce(
-    (select r.until from rdq._may_recover(task.queue, array[task.id]) r),
-    least(e.held_until, e.dead_at + (select s.within from rdq._recover_setting(task.queue) s))
-  ))
+  select 'event_held', case when e.held_until is null then 'redrive' end, null::timestamptz,
+    jsonb_build_object('until', coalesce(
+      (select r.until from rdq._may_recover(task.queue, array[task.id]) r),
+      least(e.held_until, e.dead_at + (select s.within from rdq._recover_setting(task.queue) s))
+    ))
   from rdq._dead_event(task.id, task.queue, 'HELD') e
   where (rdq._on_dead(task.queue)).target is not null;
   if exists (select from rdq.stopping s where s.queue = task.queue) then
@@ -47176,6 +47457,10 @@ begin
     code := case kind when 'superseded' then kind else 'not_recovering' end;
     facts := facts || jsonb_build_object(
       'status', case kind when 'own_refusal' then rdq._status_of(leader.failure) end,
+      'announced', (
+        select true from rdq._dead_event(task.id, task.queue, 'SENT')
+        where kind not in ('off', 'announced') and (rdq._on_dead(task.queue)).target is not null
+      ),
       'given_up_at', case kind when 'old' then own.since + within end,
       'left_out', (select p.code from rdq._left_out_phrases() p where 'source_' || p.code = kind)
     );
@@ -47509,7 +47794,12 @@ begin
   summary := rdq._phrase(words.summary, facts, 'line')
     || rdq._phrase('[{has_checkpoint:if} A redrive would go on from its checkpoint.]', facts, 'line')
     || rdq._budget_words(facts);
-  advice := rdq._phrase(words.advice, facts, 'line');
+  advice := rdq._phrase(
+    words.advice || '[{announced:if} Check what the handler of on_dead has done before you redrive it.]'
+      '[{has_expired:if} Its deadline has passed, so check that a late result is still useful.]'
+      '[ A redrive keeps its start, which is {run_at:relative}, unless you give a run_at.]',
+    facts, 'line'
+  );
   select coalesce(jsonb_agg(jsonb_build_object('text', a.text, 'sql', s.sql || ';', 'command', (
     select jsonb_agg(p.word order by w.place)
     from string_to_table(a.command, ' ') with ordinality w (template, place)
@@ -47800,6 +48090,10 @@ as $$
     ('event_held', null, '{}',
       'Its event of on_dead is held until {until:utc}, so that recovery never sends it after that event.',
       'A cancel, an archive or a purge sends the event now.'),
+    ('event_held', 'redrive', '{}',
+      'Its event of on_dead is held until the redrives of its queue have ended, so that none sends it after that '
+        'event.',
+      'Let them finish, or cancel them.'),
     ('superseded', null, '{}',
       'Recovery is on, but does not take it: a newer task with its dedupe key has ended since it died.',
       'A redrive would send the old payload. Archive it unless you want that.'),

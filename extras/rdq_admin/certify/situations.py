@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 from uuid import uuid4
 
 from rdq_admin.certify.network import LOOPBACK
-from rdq_admin.certify.scenarios import HOUR, Scenario, registrar
+from rdq_admin.certify.scenarios import Scenario, registrar
 from rdq_admin.certify.trial import Mistake, Trial
 from rdq_runner.tasks.outcomes import TIMED_OUT
 
@@ -149,7 +149,7 @@ async def upkeep(trial: Trial) -> None:
 async def until_idle(trial: Trial) -> None:
     trial.worker.kill()
     await trial.proxy.cut()
-    tasks = [await trial.submit(delay_seconds=HOUR) for _ in range(_REDRIVEN)]
+    tasks = [await trial.submit() for _ in range(_REDRIVEN)]
     await trial.queue.kill_and_redrive(tasks)
     trial.proxy.restore()
     # A worker without this mode runs on, and passes.
