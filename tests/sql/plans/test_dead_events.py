@@ -41,4 +41,14 @@ def _costs(db: Connection, size: int) -> Costs:
         costs["success"] = touched.pages
     held = "select count(*) from rdq.dead_event where state = 'HELD'"
     assert db.execute(held).fetchone() == (size - 1,)
+
+    db.execute("""select rdq.pause_run(run_id) from rdq.start_run('redrive', '{"queue": "q"}')""")
+    db.execute("update rdq.dead set dead_at = dead_at - interval '4 days'")
+    db.execute("update rdq.dead_event set held_until = now()")
+    db.execute("select rdq._send_due_events(%s, '{q}')", [size])
+    db.execute("vacuum rdq.dead_event")
+    with db.transaction(), pages.counted(db) as touched:
+        db.execute("select rdq._send_due_events(1000, '{q}')")
+    costs["tick beside a redrive"] = touched.pages
+    assert db.execute("select from rdq.tasks where queue = 'refunds'").fetchall() == []
     return costs
