@@ -8670,6 +8670,7 @@ declare
       select e.task_id from rdq.dead_event e
       where e.queue = name and e.state = 'HELD' and e.held_until is null
         and not exists (select from rdq._open_redrives(name))
+      order by e.held_until
     )) e
     where (select true from rdq.lease l where l.task_id = e.task_id) is null and not rdq._is_out(e.task_id)
     limit most
