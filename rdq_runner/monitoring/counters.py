@@ -198,10 +198,9 @@ class Metrics:
         :param notice: the payload of the notification.
         :param session: the session of this runner that caused them. Deaths of the session "reports"
             are counted by `ended`, which also works behind a pooler, where no notification arrives.
-            UNROUTABLE is the exception: it follows a release, whose answer does not tell of it.
         """
         death = json.loads(notice)
-        if session != "reports" or death["reason"] == "UNROUTABLE":
+        if session != "reports":
             pair = self._pair(death["queue"], death["handler"])
             pair.dead(death["reason"]).inc(death["count"])
 

@@ -22,6 +22,7 @@ class Edit:
 
 
 _DJANGO: Final = "tests/runner/producers/stacks"
+_LETTERS: Final = "tests/docs/test_dead_letters.py"
 
 STEPS: Final[dict[str, tuple[Edit, ...]]] = {
     "If you have granted a role single functions by hand, give it a capability": (
@@ -29,6 +30,19 @@ STEPS: Final[dict[str, tuple[Edit, ...]]] = {
         Edit(f"{_DJANGO}/django_results.py", "test_a_runner_that_cannot_save", "_cannot_save"),
         Edit(f"{_DJANGO}/django_results.py", "test_a_save_that_is_refused", "_is_refused"),
         Edit(f"{_DJANGO}/test_django_tasks.py", "Ran 15 tests", "Ran 13 tests"),
+    ),
+    "Where a retry is safe, call the error `TRANSIENT`": (
+        Edit("docs/recipes/payments.md", "import Ambiguous\n", "import Ambiguous, Transient\n"),
+        Edit("docs/recipes/payments.md", "        raise\n", '        raise Transient("no bank")\n'),
+    ),
+    "Give the option `expired` or `--expired`, or their ids": (
+        Edit(_LETTERS, """'{"queue": "q"}')""", """'{"queue": "q"}', '{"expired": true}')"""),
+        Edit(_LETTERS, '"out_of_order": true, ', '"out_of_order": true, "expired": true, '),
+    ),
+    "warns of letters that are `in doubt`, in place of those that `failed as AMBIGUOUS`": (
+        Edit(_LETTERS, '"failed as AMBIGUOUS"', '"are in doubt"'),
+        Edit("docs/tutorial.md", "100 failed as AMBIGUOUS:", "100 are in doubt:"),
+        Edit("docs/tutorial.md", "may do it\n         again", "may do it again"),
     ),
 }
 """Sentences of the changelog, with what a user who follows them does to a page or a script."""

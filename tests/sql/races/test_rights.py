@@ -423,7 +423,7 @@ def test_a_bulk_act_takes_all_of_its_own_and_nothing_of_others(
         "select count(*) from rdq.tasks where queue = 'payments.eu'"
         " and status in ('PENDING', 'IN_FLIGHT')"
     )
-    own = {"purge": dead, "archive": dead, "redrive": dead + 1}  # and the one that is retrying
+    own = {"purge": dead, "archive": dead, "redrive": dead}  # the one that retries is scheduled
     own |= {"cancel": live, "restore": 1, "reclaim": 1, "tick": 1}
     for name, queries in BULK.items():
         for query in queries:
