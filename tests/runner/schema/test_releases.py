@@ -270,6 +270,8 @@ def test_every_row_is_there_as_it_was_in_the_schema_of_an_installation(
     for table, stored in before.items():
         found = [{name: row[name] for name in stored[0]} for row in after[table]]
         assert [row for row in stored if row not in found] == [], table
+        if table == "queue_setting":  # a queue that had the former default gains a row for it
+            found = [row for row in found if row in stored or row["value"] != "live"]
         assert len(found) == len(stored) or table in ("access", "audit"), table
 
     # An upgrade takes no privilege away, not even of a helper that the role needs no more.
@@ -571,14 +573,19 @@ create view app.unharmed as select * from rdq.queues"""
     ("upgrade", "commit"),
     [*product(WAYS, [LATEST]), *product([with_runner, with_psql], [FOURTH, EIGHTH])],
 )
-def test_all_that_a_user_has_built_on_a_dropped_object_is_named_and_nothing_changes(old, upgrade):
+def test_all_that_a_user_has_built_on_a_dropped_object_is_named_and_nothing_is_lost(old, upgrade):
     execute(old, USERS_OBJECTS)
-    before = dump(old), rows(old)
+    lines, tables = {*dump(old).splitlines()}, rows(old)
     with pytest.raises((psycopg.Error, AssertionError)) as refusal:
         upgrade(old)
     named = {*re.findall(r"app\.(\w+)", str(refusal.value))}
     assert named == {"open_redrives", "old_runs", "causes", "purges", "resume"}
-    assert (dump(old), rows(old)) == before
+    # The steps since the last release commit one by one, and only add.
+    assert lines <= {*dump(old).splitlines()}
+    after = rows(old)
+    assert [
+        row for name, stored in tables.items() for row in stored if row not in after[name]
+    ] == []
 
     execute(old, "drop view app.open_redrives, app.old_runs, app.causes")
     execute(old, "drop function app.purges, app.resume")
