@@ -88,7 +88,7 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   -- A key may have thousands of holders. If so many have one handler, the others are not read.
-  sample constant integer := 64;
+  sample constant integer := 16;
 begin
   if rdq._is_serializable() and not rdq._probe_key(queue, key_hash) and rdq._holder_with_suffix(key_hash) is null then
     return false;
