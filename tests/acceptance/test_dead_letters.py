@@ -292,7 +292,7 @@ def redrive_the_bug_too_early(tonight: Night, group: Row, runner: Watched) -> st
     shown = tonight.ada.document("dlq", "redrive", *which, "--dry-run", exits=Exit.WOULD_CHANGE)
     assert shown["matched"] == YEN
     assert [warning.partition(" ")[0] for warning in shown["warnings"]] == [str(YEN)] * 2
-    assert "AMBIGUOUS" in shown["warnings"][0]
+    assert "are in doubt: their work may have been done already" in shown["warnings"][0]
     assert "under code version v1, which is still the newest" in shown["warnings"][1]
 
     yen = tonight.evidence.died_of("KeyError")
