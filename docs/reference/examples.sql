@@ -320,6 +320,9 @@ select rdq.retention_summary();
 select attempt_no, outcome, error_class, error_type, message, runner, code_version
 from rdq.history(:'task_id');
 
+-- rdq.errors_are_redacted
+select rdq.errors_are_redacted('payments');
+
 -- rdq.envelope
 select jsonb_pretty(rdq.envelope(:'task_id') - 'attempts' - 'dead') as envelope;
 

@@ -28,7 +28,7 @@ begin
   ) then
     installed := rdq.revision();
   end if;
-  if installed < 42 then
+  if installed < 43 then
     set local rdq.upgrade_tables = '{dead}';
     set local rdq.upgrade_functions = on;
     execute $rdq_files$-- Begin: what every way of installing does first. It waits for other installations, and takes all locks.
@@ -3043,7 +3043,7 @@ $$;
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.42';
+return '0.2.43';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema, as a text. It is not the version of rdq. To compare schemas, call
@@ -6259,6 +6259,167 @@ begin
 end
 $$;
 
+-- Redacted errors: an error is as secret as its payload, because libraries quote their input.
+--
+--   the caller, in the task's queue              message    stack       detail
+--   an admin, or an inspector without redact     whole      whole       whole
+--   an inspector or operator under redact        redacted   its frames  rdq's own keys
+--   a viewer                                     redacted   none        rdq's own keys
+--
+-- Errors are stored whole, and redacted when they are read. So whatever returns, searches or filters a message takes it
+-- through _shown_message() first, before it is cut, joined or put on one line. A text that is stored or sent for anybody
+-- to read, such as an event, takes _redacted_message(): the role that happens to write it says nothing of its readers.
+
+create or replace function rdq.errors_are_redacted(queue text default null) returns boolean
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  viewed constant text[] := rdq._queue_patterns('viewer');
+  whole_in jsonb;
+begin
+  if queue is not null then
+    perform rdq._require('viewer', queue);
+    return not rdq._sees_whole_payloads(queue);
+  end if;
+  perform rdq._require_anywhere('viewer');
+  whole_in := rdq._whole_in();
+  return exists (select from rdq.queue q where rdq._permitted(q.queue, viewed) and not whole_in ? q.queue);
+end
+$$;
+
+comment on function rdq.errors_are_redacted(text) is
+'Tells whether you see only redacted errors in a queue, or without one, in any queue that you may see. That is so wherever
+you may not read whole payloads, since an error may quote its payload. Errors: RD007.';
+
+-- Tells whether the caller may read the whole payloads of a queue, and so its errors, checkpoints and return values.
+create or replace function rdq._sees_whole_payloads(queue text) returns boolean
+language plpgsql stable
+as $$
+begin
+  return coalesce(
+    rdq._permitted(queue, rdq._queue_patterns('admin'))
+    or rdq._permitted(queue, rdq._queue_patterns('inspector'))
+      and (select q.redact = '{}' from rdq.queue q where q.queue = _sees_whole_payloads.queue collate "C"),
+    false
+  );
+end
+$$;
+
+-- Returns the queues for which _sees_whole_payloads() holds, as the keys of an object; null means all.
+create or replace function rdq._whole_in() returns jsonb
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set jit = off
+as $$
+declare
+  administered constant text[] := rdq._queue_patterns('admin');
+  inspected text[];
+begin
+  if administered is null or '%' = any (administered) then
+    return null;
+  end if;
+  inspected := rdq._queue_patterns('inspector');
+  return (
+    select case when not every(q.is_whole) then coalesce(jsonb_object_agg(q.queue, true) filter (where q.is_whole), '{}') end
+    from (
+      select q.queue, q.queue like any (administered) or q.queue like any (inspected) and q.redact = '{}' from rdq.queue q
+    ) q (queue, is_whole)
+  );
+end
+$$;
+
+-- Returns the gist of a message, without its data and with its codes: "order <id> failed with status <id> (503)".
+create or replace function rdq._redacted_message(message text) returns text
+language plpgsql immutable strict parallel safe security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  -- The lengths at which a dead letter and _gist() cut a message.
+  cut_lengths constant integer[] := '{200, 1000}';
+  shown text collate "C" := left(message, cut_lengths[2]);
+begin
+  -- Half of an address or a token would not be known for one.
+  if length(shown) = any (cut_lengths) then
+    shown := regexp_replace(shown, E'\\S+$', '...');
+  end if;
+  -- A gist keeps the codes and messages inside an object, to tell causes apart. But unless it is a service's
+  -- {"error": ...}, the object may be the payload. So may what Pydantic calls its input.
+  shown := regexp_replace(shown, E'input_value=[^\n]*', 'input_value=""]', 'g');
+  shown := regexp_replace(shown, E'^((?:[^{]|\\{\\w*\\})*)\\{(?!\\w*\\}|\\W*(?:type\\W+)?errors?\\W).*', E'\\1<value>');
+  shown := rdq._gist(shown);
+  -- The gist has no digits but those of its codes, and no quotation marks but one whose end was cut off.
+  return regexp_replace(
+    regexp_replace(shown, E'(?<![' || rdq._word_characters() || E'>)])b?["''`][^0-9]*?(?=\n[^\n]*[0-9]|$)', '<value>'),
+    E'\n([^\n]*[0-9][^\n]*)$', E' (\\1)'
+  );
+end
+$$;
+
+-- Returns a message of a queue as the caller may see it. whole_in is the result of _whole_in(), asked once for all rows.
+create or replace function rdq._shown_message(message text, queue text, whole_in jsonb) returns text
+language sql immutable parallel safe
+return case when whole_in is null or whole_in ? queue then message else rdq._redacted_message(message) end;
+
+-- Returns one message of a queue as the caller may see it.
+create or replace function rdq._shown_message(message text, queue text) returns text
+language sql stable
+return case when rdq._sees_whole_payloads(queue) then message else rdq._redacted_message(message) end;
+
+-- Returns the lines of a stack that name a place in the code, or null. The others have the messages of its errors.
+create or replace function rdq._redacted_stack(stack text, message text) returns text
+language plpgsql immutable parallel safe
+as $$
+declare
+  -- Python, with its line of source, also in a group. Java and C#. Node.js. Go, whose line before has arguments. SQL.
+  frame constant text := E'^[ |]*File "[^"]*", line [0-9]+(?:, in \\S+)?$(?:\n(?: *[|] )?    +[^ |+^~].*)?'
+    || E'|^\\s+at [\\w.$/<>@-]+\\([\\w .$:]*\\)$'
+    || E'|^\\s+at (?:[\\w.$<> [\\]]+ \\()?\\S+:[0-9]+:[0-9]+\\)?'
+    || E'|^\t\\S+[.]go:[0-9]+'
+    || E'|^(?:PL/pgSQL|SQL) function .*';
+begin
+  -- A message may have lines that look like frames.
+  return (
+    select string_agg(m.line[1], E'\n' order by m.place)
+    from regexp_matches(replace(stack collate "C", coalesce(E' ' || message || E'\n', ''), E'\n'), frame, 'gn')
+      with ordinality m (line, place)
+  );
+end
+$$;
+
+-- Returns the keys of a detail that rdq and its workers have written, and that quote nothing, with the mark rdq_redacted.
+create or replace function rdq._redacted_detail(detail jsonb) returns jsonb
+language sql immutable parallel safe
+return '{"rdq_redacted": true}' || coalesce((
+  select jsonb_object_agg(d.key, d.value)
+  from jsonb_each(case when jsonb_typeof(detail) = 'object' then detail end) d
+  where d.key = any (rdq._mark_keys() || '{rdq_cause, rdq_denial, rdq_recovery, came_back_as, culprit, suspect}')
+    or jsonb_typeof(d.value) in ('number', 'boolean') and d.key = any (
+      '{status, seconds, sent, resent, reused, exit_code, presumed, snoozes, snoozes_before_progress, other_tasks,
+        other_suspects, suspects_per_worker}'
+    )
+), '{}');
+
+-- Returns an attempt as the caller may see it, with its stack written out. is_whole is _sees_whole_payloads() of the
+-- queue, and is_inspector whether the caller has that capability there.
+create or replace function rdq._shown_attempt(attempt rdq.attempt, is_whole boolean, is_inspector boolean)
+returns table (message text, stack text, detail jsonb)
+language sql stable
+-- Inlined.
+as $$
+  select
+    case when is_whole then attempt.message else rdq._redacted_message(attempt.message) end,
+    case
+      when is_whole then rdq._stack(attempt)
+      when is_inspector then rdq._redacted_stack(rdq._stack(attempt), attempt.message)
+    end,
+    case
+      -- Earlier versions stored a detail at any depth.
+      when is_whole then rdq._clip_detail(attempt.detail)
+      when num_nonnulls(attempt.message, attempt.stack, attempt.detail) > 0 then rdq._redacted_detail(attempt.detail)
+    end
+$$;
+
 -- Queues: named sets of settings. Here they are read, paused and held; admin/queue.sql creates, changes and drops them.
 
 create or replace function rdq.pause_queue(queue text, reason text default null) returns void
@@ -7414,7 +7575,7 @@ select
   dead.reason as dead_reason,
   last_failure.error_class as last_error_class,
   last_failure.error_type as last_error_type,
-  left(last_failure.message, 200) as last_message,
+  rdq._shown_message(left(last_failure.message, 200), task.queue, (select rdq._whole_in())) as last_message,
   task.dedupe_key,
   task.created_at,
   task.lane,
@@ -7523,15 +7684,18 @@ declare
   last_no constant bigint := least(
     before::bigint - 1, (select max(a.attempt_no) from rdq.attempt a where a.task_id = history.task_id)
   );
+  queue constant text := (rdq._task(task_id, 'viewer')).queue;
+  is_whole constant boolean := rdq._sees_whole_payloads(queue);
+  is_inspector constant boolean := rdq._permitted(queue, rdq._queue_patterns('inspector'));
 begin
-  perform rdq._task(task_id, 'viewer'), rdq._check_count('max_rows', coalesce(max_rows, 1));
+  perform rdq._check_count('max_rows', coalesce(max_rows, 1));
   return query
   select
-    a.attempt_no, a.life, a.outcome, a.error_class, a.error_type, a.message, rdq._stack(a),
-    -- Earlier versions stored a detail at any depth.
-    rdq._tagged_detail(rdq._clip_detail(a.detail), a.extra), a.runner, a.code_version, a.started_at, a.finished_at,
+    a.attempt_no, a.life, a.outcome, a.error_class, a.error_type, s.message, s.stack,
+    rdq._tagged_detail(s.detail, a.extra), a.runner, a.code_version, a.started_at, a.finished_at,
     a.late_outcome, a.late_at
   from rdq.attempt a
+  cross join lateral rdq._shown_attempt(a, is_whole, is_inspector) s
   -- Attempt numbers have no gaps.
   where a.task_id = history.task_id and a.attempt_no between coalesce(last_no - max_rows + 1, 0) and last_no
   order by a.attempt_no;
@@ -7544,7 +7708,8 @@ comment on function rdq.history(uuid, integer, integer) is
 reported after it had lost its claim. A failed attempt that recovery has added has the key `rdq_recovery` in its
 `detail`: `probe` or `run`. It uses up no budget. The key `rdq_busy` marks a failure in which a service was busy, and
 `rdq_progress` an attempt whose new checkpoint has restarted the counts. `rdq_begun` marks a release or a failure to
-connect before which the handler may have done a part of its work.
+connect before which the handler may have done a part of its work. `rdq_redacted` marks an error of which you see
+only a part, because you may not read the whole payload.
 
 To read a long history in pages: `before` leaves out the attempt with this number and all later ones, and `max_rows`
 keeps only the last of the others. Errors: RD002, RD003.';
@@ -21565,15 +21730,22 @@ begin
 end
 $$;
 
--- Hides the "where" of a stored filter from those who may not see payloads.
+-- Hides the "where" of a stored filter from those who may not see payloads, and its "message" from those who see only
+-- redacted errors, unless it was matched with those.
 create or replace function rdq._shown_filter(filter jsonb) returns jsonb
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
-  select case
-    when rdq._permitted(filter ->> 'queue', rdq._queue_patterns('inspector')) then filter
-    else filter || jsonb_build_object('where', rdq._redaction_mark()::jsonb)
-  end
+  select filter - 'whole_in' || coalesce(jsonb_object_agg(k.key, rdq._redaction_mark()::jsonb), '{}')
+  from (
+    select 'where' where filter ? 'where' and not rdq._permitted(filter ->> 'queue', rdq._queue_patterns('inspector'))
+    union all
+    select 'message' where filter ? 'message' and case
+      when filter ? 'queue' then not rdq._sees_whole_payloads(filter ->> 'queue')
+        and coalesce(filter -> 'whole_in' ? (filter ->> 'queue'), true)
+      else not coalesce(rdq._whole_in() @> coalesce(filter -> 'whole_in', 'null'), true)
+    end
+  ) k (key)
 $$;
 
 -- Returns the text that stands for what was erased.
@@ -21744,6 +21916,12 @@ return (filter ->> 'queue' is null or queue collate "C" = filter ->> 'queue')
   -- A cancelled task keeps its fingerprint, but belongs to no cause, unless the filter also gives a dead_reason.
   and (filter ->> 'cause' is null or filter ? 'dead_reason' or reason collate "C" <> 'CANCELLED');
 
+-- Tells whether a message contains a text, which may have been copied from a chat.
+create or replace function rdq._contains(message text, typed text) returns boolean
+language sql immutable parallel safe
+-- Inlined. strpos() would also count the characters before the match, and take twice as long for one deep in the message.
+return split_part(message collate "C", typed, 1) <> message or rdq._has_copied(message, typed);
+
 -- Tells whether a letter matches a filter, and its queue matches patterns. Null counts as false.
 create or replace function rdq._matches(letter rdq.dead, filter jsonb, patterns text[]) returns boolean
 language sql stable
@@ -21754,11 +21932,13 @@ return rdq._cause_matches(
     filter, letter.queue, letter.handler, letter.error_type, letter.error_class, letter.reason, letter.fingerprint
   )
   and (filter ->> 'code_version' is null or letter.code_version = filter ->> 'code_version')
-  -- Tests whether the message contains the text. strpos() would also count the characters before the match, and take
-  -- twice as long for one that is deep in the message.
-  and (filter ->> 'message' is null
-    or split_part(letter.message collate "C", filter ->> 'message', 1) <> letter.message
-    or rdq._has_copied(letter.message, filter ->> 'message'))
+  and (filter ->> 'message' is null or case
+    when not filter ? 'whole_in' or filter -> 'whole_in' ? letter.queue
+      then rdq._contains(letter.message, filter ->> 'message')
+    -- Redacting is slow. A text without its marks can be in the result only if it is in the message.
+    when filter ->> 'message' ~ '[<>()]|[.]{3}' or rdq._contains(letter.message, filter ->> 'message')
+      then rdq._contains(rdq._redacted_message(letter.message), filter ->> 'message')
+  end)
   and (filter ->> 'since' is null or letter.dead_at >= rdq._bound(filter, 'since'))
   and (filter ->> 'until' is null or letter.dead_at < rdq._bound(filter, 'until'))
   and (filter ->> 'redrive_id' is null or letter.redrive_id = (filter ->> 'redrive_id')::uuid)
@@ -21832,7 +22012,10 @@ declare
   warning text;
 begin
   -- Drop only the keys that are null. The steps below check some values and normalise them, but remove no condition.
-  filter := jsonb_strip_nulls(rdq._read_object('filter', filter, rdq._filter_kinds()));
+  filter := jsonb_strip_nulls(rdq._read_object(
+    'filter', case when filter ? 'message' and jsonb_typeof(filter) = 'object' then filter - 'whole_in' else filter end,
+    rdq._filter_kinds()
+  ));
   queue := filter ->> 'queue';
   if rdq._where_path(filter ->> 'where') is not null then
     if queue is null then
@@ -21866,6 +22049,10 @@ begin
   for warning in select w.warning from rdq._field_warnings(filter) w where filter ? 'where' loop
     raise notice '%', warning using errcode = 'RD002';
   end loop;
+  -- A message matches as this caller sees it, also when a tick goes on with the caller's run.
+  if filter ? 'message' and rdq._whole_in() is not null then
+    filter := filter || jsonb_build_object('whole_in', rdq._whole_in());
+  end if;
   return filter;
 end
 $$;
@@ -22325,7 +22512,7 @@ the last row as `after`. Each dead letter is returned once, even if new ones arr
   is a release or a snooze, unless the task dies of it. A letter that recovery tries and puts back keeps its version.
 - `lane`: the whole name of a lane. Without `queue`, it matches the lanes of that name in all queues.
 - `message`: a part of the last error''s message, within the first 200 characters, which are all that a dead letter keeps.
-  It is literal text, in which upper and lower case differ.
+  It is literal text, in which upper and lower case differ. Where errors are redacted for you, it is a part of what you see.
 - `where`, with `queue`: `FIELD=VALUE` as `rdq.in_common` writes them, such as `currency=NOR and customer.email=(absent)`. The `$.`
   may be left out. A value in quotes is a text, and `42` is the number or the text. Redacted fields never match. If no task has a field,
   `(absent)` warns, and is refused for a purge, a cancel or a patch that does not add it. It needs the capability `inspector`,
@@ -22338,8 +22525,8 @@ Errors: RD001, RD002, RD003, RD007.';
 
 create or replace view rdq._dead_letter as
 select
-  d.task_id, d.queue, d.handler, d.dead_at, d.reason as dead_reason, d.error_class, d.error_type, d.message,
-  d.fingerprint, d.code_version,
+  d.task_id, d.queue, d.handler, d.dead_at, d.reason as dead_reason, d.error_class, d.error_type,
+  rdq._shown_message(d.message, d.queue, (select rdq._whole_in())) as message, d.fingerprint, d.code_version,
   (select count(*) from rdq.attempt a where a.task_id = d.task_id) as attempts,
   d.life as redrive_count, t.created_at,
   (to_jsonb(d.dead_at) #>> '{}') || ' ' || d.task_id as page, d.redrive_id, t.lane
@@ -22518,7 +22705,7 @@ declare
   id constant uuid := task_id;
 begin
   perform rdq._require_for_task('inspector', queue, task_id);
-  redacted := not rdq._may_read_saved_values(queue);
+  redacted := not rdq._sees_whole_payloads(queue);
   return query
   select case when not redacted then s.value end, s.saved_at, s.attempt_no, redacted
   from rdq._saved_values(id) s
@@ -22596,11 +22783,6 @@ begin
 end
 $$;
 
--- Tells whether the caller may read the checkpoints and return values of a queue's tasks.
-create or replace function rdq._may_read_saved_values(queue text) returns boolean
-language sql stable
-return (rdq._permitted(queue, rdq._queue_patterns('inspector')) and cardinality(rdq._hidden_paths(queue)) = 0) is true;
-
 -- Result: what a handler has returned, for whoever asks what became of its task. Django's backend uses it.
 --
 -- It is a row of rdq.saved_value, with the locks, limits and readers of a checkpoint: see engine/checkpoint.sql. A worker
@@ -22664,7 +22846,7 @@ begin
   from rdq._saved_values(id_sought) s
   where status = 'SUCCEEDED' and s.kind = 'result'
     and s.attempt_no = (select max(a.attempt_no) from rdq.attempt a where a.task_id = id_sought);
-  redacted := found and not rdq._may_read_saved_values(its_queue);
+  redacted := found and not rdq._sees_whole_payloads(its_queue);
   if not redacted then
     result := saved.value;
     problem := saved.problem;
@@ -22729,6 +22911,7 @@ as $$
 declare
   selection constant jsonb := rdq._visible_filter(filter);
   patterns constant text[] := rdq._queue_patterns('viewer');
+  whole_in constant jsonb := rdq._whole_in();
   last record := rdq._page_end(after);
   listed bigint;
 begin
@@ -22736,11 +22919,16 @@ begin
   return query
   select
     a.task_id, a.queue, a.handler, (select t.lane from rdq.task t where t.id = a.task_id), a.dead_at, a.archived_at,
-    a.reason, a.error_class, a.error_type, a.message, a.fingerprint, rdq._page(a.dead_at, a.task_id)
-  from rdq._archived_matching(selection, patterns) a
-  where after is null or (a.dead_at, a.task_id) < (last.at, last.task_id)
-  order by a.dead_at desc, a.task_id desc
-  limit max_rows;
+    a.reason, a.error_class, a.error_type, rdq._shown_message(a.message, a.queue, whole_in), a.fingerprint,
+    rdq._page(a.dead_at, a.task_id)
+  from (
+    select a.*
+    from rdq._archived_matching(selection, patterns) a
+    where after is null or (a.dead_at, a.task_id) < (last.at, last.task_id)
+    order by a.dead_at desc, a.task_id desc
+    limit max_rows
+  ) a
+  order by a.dead_at desc, a.task_id desc;
   get diagnostics listed = row_count;
   perform rdq._say_if_cut(listed, max_rows);
 end
@@ -22970,8 +23158,8 @@ begin
     'dead', (
       select jsonb_build_object(
         'life', d.life, 'dead_at', d.dead_at, 'reason', d.reason, 'error_class', d.error_class, 'error_type', d.error_type,
-        'message', d.message, 'fingerprint', d.fingerprint, 'code_version', d.code_version, 'redrive_id', d.redrive_id,
-        'blocks', d.blocks, 'archived_at', d.archived_at
+        'message', rdq._shown_message(d.message, task.queue), 'fingerprint', d.fingerprint,
+        'code_version', d.code_version, 'redrive_id', d.redrive_id, 'blocks', d.blocks, 'archived_at', d.archived_at
       )
       from rdq._all_dead d
       where d.task_id = task.id
@@ -23006,7 +23194,7 @@ comment on function rdq.envelope(uuid, boolean) is
 'Returns the whole task as one JSON object, in version 1 of the envelope: what was submitted (with the payload in base64),
 its status, every attempt, and its dead letter, if it has one. `payload` is left out unless you are an inspector of the
 queue. If some of it is hidden from you, there is also `"redacted": true`, and `withheld` names other keys that you may not
-see. `brief` leaves out the payload and the attempts, which can be large, and the `checkpoint` and `result`.
+see, and `errors` if those are redacted. `brief` leaves out the payload and the attempts, which can be large, and the `checkpoint` and `result`.
 
 An envelope holds at most 256 MiB, in which a stack counts for every attempt that has it. Read a larger task with `brief`,
 `rdq.payload` and `rdq.history`. Errors: RD003, 54000 (the task is too large).';
@@ -23081,7 +23269,7 @@ language sql immutable
 return envelope ?& '{payload,attempts}' and not envelope ?| '{redacted,withheld}';
 
 -- Returns the keys of an envelope that need more than a viewer's rights: edited, origin and the saved values. Those
--- that the caller may not see are left out, and named in the key "withheld".
+-- that the caller may not see are left out, and named in the key "withheld". So are "errors", if they are redacted.
 create or replace function rdq._guarded_fields(task rdq.task, life integer) returns jsonb
 language plpgsql stable
 as $$
@@ -23090,12 +23278,16 @@ declare
   withheld text[];
   origin constant rdq.origin := (select o from rdq.origin o where o.task_id = task.id);
   saved constant jsonb := rdq._saved_fields(task.id);
+  is_whole constant boolean := rdq._sees_whole_payloads(task.queue);
 begin
+  if not is_whole and exists (select from rdq.attempt a where a.task_id = task.id and a.outcome <> 'SUCCEEDED') then
+    withheld := '{errors}';
+  end if;
   if life > 0 then
     -- Only those who see whole payloads get "edited". Its hash of the first payload would confirm a guess at a redacted
     -- value, and so would the mere fact that an edit has changed something.
-    if not rdq._permitted(task.queue, rdq._queue_patterns('inspector')) or cardinality(rdq._hidden_paths(task.queue)) > 0 then
-      withheld := '{edited}';
+    if not is_whole then
+      withheld := withheld || 'edited'::text;
     elsif num_nonnulls(task.first_handler, task.first_payload_hash) > 0 then
       fields := jsonb_build_object('edited', jsonb_build_object(
         'first_handler', task.first_handler, 'first_payload_sha256', encode(task.first_payload_hash, 'hex'),
@@ -23113,7 +23305,7 @@ begin
     withheld := withheld || 'origin'::text;
   end if;
   if saved is not null then
-    if rdq._may_read_saved_values(task.queue) then
+    if is_whole then
       fields := fields || saved;
     else
       withheld := withheld || array(select k.kind from jsonb_object_keys(saved -> 'saved') k (kind) order by 1);
@@ -32875,7 +33067,7 @@ begin
   return (
     select o.content
     from rdq.origin o
-    where o.task_id = origin_of.task_id and rdq._permitted(queue, rdq._queue_patterns('inspector')) and rdq._hidden_paths(queue) = '{}'
+    where o.task_id = origin_of.task_id and rdq._sees_whole_payloads(queue)
   );
 end
 $$;
@@ -39449,7 +39641,7 @@ select
   r.run_id, r.verb, r.state, r.matched, r.done, (select coalesce(sum(s.value::bigint), 0)::bigint from jsonb_each(r.skipped_why) s) as skipped,
   r.succeeded + u.succeeded as succeeded, r.died + u.died as died, r.cancelled + u.cancelled as cancelled,
   case r.verb when 'redrive' then r.done - r.succeeded - r.died - r.cancelled - u.succeeded - u.died - u.cancelled else 0 end as undecided,
-  case when r.filter ? 'where' then rdq._shown_filter(r.filter) else r.filter end - 'expired' as filter,
+  case when r.filter ?| '{where,message}' then rdq._shown_filter(r.filter) else r.filter end - 'expired' as filter,
   r.reason, r.actor, r.began_at, r.finished_at,
   r as run
 from rdq.run r
@@ -45227,7 +45419,8 @@ seconds, or is a call of `rdq.work` whose handler is running.';
 create or replace view rdq.audit_log with (security_barrier) as
 select
   a.id, a.at, a.actor, a.action, a.queue, a.task_id, a.redrive_id,
-  case when a.filter ? 'where' then rdq._shown_filter(a.filter) else a.filter end as filter, a.affected, a.reason,
+  case when a.filter ?| '{where,message}' then rdq._shown_filter(a.filter) else a.filter end as filter,
+  a.affected, a.reason,
   case
     when a.action in ('redrive', 'revert') and a.before ? 'payload'
       then a.before || '{"payload": null}' || rdq._payload_fields(a.queue, decode(a.before ->> 'payload', 'base64'))
@@ -45603,7 +45796,8 @@ end
 $$;
 
 -- Finds the latest attempt of a task that contains a term, and returns where: error_type, message, stack or detail.
-create or replace function rdq._quoted_in(task_id uuid, sieves bytea[], pattern text) returns setof text
+-- hidden is as for _parts_with(), or null for a viewer. Unless it is empty, only the redacted message is searched.
+create or replace function rdq._quoted_in(task_id uuid, hidden jsonb, sieves bytea[], pattern text) returns setof text
 language sql stable
 -- The planner inlines this function into the calling query.
 as $$
@@ -45612,6 +45806,10 @@ as $$
   cross join lateral (
     select case
       when rdq._has(a.error_type, sieves, pattern) then 'error_type'
+      when hidden is distinct from '[]' then case
+        when not rdq._has(a.message, sieves, pattern) then null
+        when rdq._has(rdq._redacted_message(a.message), sieves, pattern) then 'message'
+      end
       when rdq._has(a.message, sieves, pattern) then 'message'
       when a.stack is not null and coalesce(
         (
@@ -45675,7 +45873,7 @@ begin
       ),
       coalesce(
         (
-          select concat('; snoozed', ' (' || rdq._one_line(s.message) || ')')
+          select concat('; snoozed', ' (' || rdq._one_line(rdq._shown_message(s.message, task.queue)) || ')')
           from rdq._final_snooze(task.task_id, task.redrive_count) s
         ),
         '; failed with ' || error
@@ -45781,7 +45979,8 @@ nothing, it looks for a `run`, and takes 8 to 12 digits for the end of an id, as
 Then it reads tasks. It finds the last 8 digits of an `id`, and the term in a `dedupe_key`, a `lane`, the `name=value` of a `header`, the
 `payload` as `rdq.payload` shows it to you, that of an `event`, or the payload before an `edit`; and in the `error_type`, `message`, `stack`
 or `detail` of any attempt. The term is text, and is also found where JSON or a URL has escaped it. Upper and lower case differ, except in
-ids, fingerprints, and a term that has an `@`. It reads a `checkpoint` or `result` too, if you may see it.
+ids, fingerprints, and a term that has an `@`. It reads a `checkpoint` or `result` too, if you may see it. Of a redacted error,
+it reads only the type and what you see of the message.
 
 A call stops at `max_rows` hits, or after a second. To go on, give `page` as `after`; it is null when all were read. `read_until` is the
 time of the last task read. `payloads_read` is less than `tasks_read` where you are not an inspector.
@@ -45987,7 +46186,7 @@ declare
         ) end
         offset 0
       ) w (part)
-      left join lateral rdq._quoted_in(k.id, sieves, pattern) q (part) on true
+      left join lateral rdq._quoted_in(k.id, hidden -> k.queue, sieves, pattern) q (part) on true
       where k.queue = coalesce(queue, k.queue) and rdq._permitted(k.queue, visible)
       offset 0
     ) m on true;
@@ -52447,7 +52646,7 @@ as $$
       select jsonb_array_elements(tasks)
       union
       select jsonb_build_object('kind', 'doubtful', 'id', t.id, 'queue', t.queue, 'found_in', q.part)
-      from rdq.task t, rdq._quoted_in(t.id, sieves, word) q (part)
+      from rdq.task t, rdq._quoted_in(t.id, '[]', sieves, word) q (part)
       where t.id = any (quoting) and not tasks @> jsonb_build_array(jsonb_build_object('id', t.id))
       union
       -- Notes, reasons and filters need no search of their own, because the audit has a copy of each.
@@ -53559,7 +53758,7 @@ as $$
         dead_letter_trends, code_versions, cause_notes, cause_name, cause_standing,
         dlq_list, dlq_groups, dlq_recent, dlq_totals, dlq_timeline, archived_groups, archived_letters,
         retry_groups, retry_list, attempt_limit, queue_overview, queue_health, snooze_stats, running_tasks, failing_runners,
-        history, envelope, dlq_export, fingerprint, audit_log, audit_verb,
+        history, envelope, errors_are_redacted, _whole_in, _shown_message, _redacted_message, dlq_export, fingerprint, audit_log, audit_verb,
         cause_kind, recoveries, runs, run_status, run_tasks, run_parameters, endpoints, runners, doctor,
         lanes, lane_status, lane_health, lane_stats, why, why_waiting, full_id, search, retention_summary, grants,
         _lane_names, _lane_states, _doctor, _queue_patterns, _spent, _may_see_redrive, _payload_fields, _visible_activity,

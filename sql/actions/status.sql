@@ -5,7 +5,7 @@ select
   r.run_id, r.verb, r.state, r.matched, r.done, (select coalesce(sum(s.value::bigint), 0)::bigint from jsonb_each(r.skipped_why) s) as skipped,
   r.succeeded + u.succeeded as succeeded, r.died + u.died as died, r.cancelled + u.cancelled as cancelled,
   case r.verb when 'redrive' then r.done - r.succeeded - r.died - r.cancelled - u.succeeded - u.died - u.cancelled else 0 end as undecided,
-  case when r.filter ? 'where' then rdq._shown_filter(r.filter) else r.filter end - 'expired' as filter,
+  case when r.filter ?| '{where,message}' then rdq._shown_filter(r.filter) else r.filter end - 'expired' as filter,
   r.reason, r.actor, r.began_at, r.finished_at,
   r as run
 from rdq.run r

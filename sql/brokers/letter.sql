@@ -12,7 +12,7 @@ begin
   return (
     select o.content
     from rdq.origin o
-    where o.task_id = origin_of.task_id and rdq._permitted(queue, rdq._queue_patterns('inspector')) and rdq._hidden_paths(queue) = '{}'
+    where o.task_id = origin_of.task_id and rdq._sees_whole_payloads(queue)
   );
 end
 $$;

@@ -26,15 +26,18 @@ declare
   last_no constant bigint := least(
     before::bigint - 1, (select max(a.attempt_no) from rdq.attempt a where a.task_id = history.task_id)
   );
+  queue constant text := (rdq._task(task_id, 'viewer')).queue;
+  is_whole constant boolean := rdq._sees_whole_payloads(queue);
+  is_inspector constant boolean := rdq._permitted(queue, rdq._queue_patterns('inspector'));
 begin
-  perform rdq._task(task_id, 'viewer'), rdq._check_count('max_rows', coalesce(max_rows, 1));
+  perform rdq._check_count('max_rows', coalesce(max_rows, 1));
   return query
   select
-    a.attempt_no, a.life, a.outcome, a.error_class, a.error_type, a.message, rdq._stack(a),
-    -- Earlier versions stored a detail at any depth.
-    rdq._tagged_detail(rdq._clip_detail(a.detail), a.extra), a.runner, a.code_version, a.started_at, a.finished_at,
+    a.attempt_no, a.life, a.outcome, a.error_class, a.error_type, s.message, s.stack,
+    rdq._tagged_detail(s.detail, a.extra), a.runner, a.code_version, a.started_at, a.finished_at,
     a.late_outcome, a.late_at
   from rdq.attempt a
+  cross join lateral rdq._shown_attempt(a, is_whole, is_inspector) s
   -- Attempt numbers have no gaps.
   where a.task_id = history.task_id and a.attempt_no between coalesce(last_no - max_rows + 1, 0) and last_no
   order by a.attempt_no;
@@ -47,7 +50,8 @@ comment on function rdq.history(uuid, integer, integer) is
 reported after it had lost its claim. A failed attempt that recovery has added has the key `rdq_recovery` in its
 `detail`: `probe` or `run`. It uses up no budget. The key `rdq_busy` marks a failure in which a service was busy, and
 `rdq_progress` an attempt whose new checkpoint has restarted the counts. `rdq_begun` marks a release or a failure to
-connect before which the handler may have done a part of its work.
+connect before which the handler may have done a part of its work. `rdq_redacted` marks an error of which you see
+only a part, because you may not read the whole payload.
 
 To read a long history in pages: `before` leaves out the attempt with this number and all later ones, and `max_rows`
 keeps only the last of the others. Errors: RD002, RD003.';

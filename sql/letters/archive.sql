@@ -47,6 +47,7 @@ as $$
 declare
   selection constant jsonb := rdq._visible_filter(filter);
   patterns constant text[] := rdq._queue_patterns('viewer');
+  whole_in constant jsonb := rdq._whole_in();
   last record := rdq._page_end(after);
   listed bigint;
 begin
@@ -54,11 +55,16 @@ begin
   return query
   select
     a.task_id, a.queue, a.handler, (select t.lane from rdq.task t where t.id = a.task_id), a.dead_at, a.archived_at,
-    a.reason, a.error_class, a.error_type, a.message, a.fingerprint, rdq._page(a.dead_at, a.task_id)
-  from rdq._archived_matching(selection, patterns) a
-  where after is null or (a.dead_at, a.task_id) < (last.at, last.task_id)
-  order by a.dead_at desc, a.task_id desc
-  limit max_rows;
+    a.reason, a.error_class, a.error_type, rdq._shown_message(a.message, a.queue, whole_in), a.fingerprint,
+    rdq._page(a.dead_at, a.task_id)
+  from (
+    select a.*
+    from rdq._archived_matching(selection, patterns) a
+    where after is null or (a.dead_at, a.task_id) < (last.at, last.task_id)
+    order by a.dead_at desc, a.task_id desc
+    limit max_rows
+  ) a
+  order by a.dead_at desc, a.task_id desc;
   get diagnostics listed = row_count;
   perform rdq._say_if_cut(listed, max_rows);
 end

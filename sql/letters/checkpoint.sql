@@ -14,7 +14,7 @@ declare
   id constant uuid := task_id;
 begin
   perform rdq._require_for_task('inspector', queue, task_id);
-  redacted := not rdq._may_read_saved_values(queue);
+  redacted := not rdq._sees_whole_payloads(queue);
   return query
   select case when not redacted then s.value end, s.saved_at, s.attempt_no, redacted
   from rdq._saved_values(id) s
@@ -91,8 +91,3 @@ begin
   return rdq._lock_ticket('rdq.dead', (select d.ctid from rdq.dead d where d.task_id = id), id);
 end
 $$;
-
--- Tells whether the caller may read the checkpoints and return values of a queue's tasks.
-create or replace function rdq._may_read_saved_values(queue text) returns boolean
-language sql stable
-return (rdq._permitted(queue, rdq._queue_patterns('inspector')) and cardinality(rdq._hidden_paths(queue)) = 0) is true;

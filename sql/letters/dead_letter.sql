@@ -65,7 +65,7 @@ the last row as `after`. Each dead letter is returned once, even if new ones arr
   is a release or a snooze, unless the task dies of it. A letter that recovery tries and puts back keeps its version.
 - `lane`: the whole name of a lane. Without `queue`, it matches the lanes of that name in all queues.
 - `message`: a part of the last error''s message, within the first 200 characters, which are all that a dead letter keeps.
-  It is literal text, in which upper and lower case differ.
+  It is literal text, in which upper and lower case differ. Where errors are redacted for you, it is a part of what you see.
 - `where`, with `queue`: `FIELD=VALUE` as `rdq.in_common` writes them, such as `currency=NOR and customer.email=(absent)`. The `$.`
   may be left out. A value in quotes is a text, and `42` is the number or the text. Redacted fields never match. If no task has a field,
   `(absent)` warns, and is refused for a purge, a cancel or a patch that does not add it. It needs the capability `inspector`,
@@ -78,8 +78,8 @@ Errors: RD001, RD002, RD003, RD007.';
 
 create or replace view rdq._dead_letter as
 select
-  d.task_id, d.queue, d.handler, d.dead_at, d.reason as dead_reason, d.error_class, d.error_type, d.message,
-  d.fingerprint, d.code_version,
+  d.task_id, d.queue, d.handler, d.dead_at, d.reason as dead_reason, d.error_class, d.error_type,
+  rdq._shown_message(d.message, d.queue, (select rdq._whole_in())) as message, d.fingerprint, d.code_version,
   (select count(*) from rdq.attempt a where a.task_id = d.task_id) as attempts,
   d.life as redrive_count, t.created_at,
   (to_jsonb(d.dead_at) #>> '{}') || ' ' || d.task_id as page, d.redrive_id, t.lane

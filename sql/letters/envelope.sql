@@ -48,8 +48,8 @@ begin
     'dead', (
       select jsonb_build_object(
         'life', d.life, 'dead_at', d.dead_at, 'reason', d.reason, 'error_class', d.error_class, 'error_type', d.error_type,
-        'message', d.message, 'fingerprint', d.fingerprint, 'code_version', d.code_version, 'redrive_id', d.redrive_id,
-        'blocks', d.blocks, 'archived_at', d.archived_at
+        'message', rdq._shown_message(d.message, task.queue), 'fingerprint', d.fingerprint,
+        'code_version', d.code_version, 'redrive_id', d.redrive_id, 'blocks', d.blocks, 'archived_at', d.archived_at
       )
       from rdq._all_dead d
       where d.task_id = task.id
@@ -84,7 +84,7 @@ comment on function rdq.envelope(uuid, boolean) is
 'Returns the whole task as one JSON object, in version 1 of the envelope: what was submitted (with the payload in base64),
 its status, every attempt, and its dead letter, if it has one. `payload` is left out unless you are an inspector of the
 queue. If some of it is hidden from you, there is also `"redacted": true`, and `withheld` names other keys that you may not
-see. `brief` leaves out the payload and the attempts, which can be large, and the `checkpoint` and `result`.
+see, and `errors` if those are redacted. `brief` leaves out the payload and the attempts, which can be large, and the `checkpoint` and `result`.
 
 An envelope holds at most 256 MiB, in which a stack counts for every attempt that has it. Read a larger task with `brief`,
 `rdq.payload` and `rdq.history`. Errors: RD003, 54000 (the task is too large).';
@@ -159,7 +159,7 @@ language sql immutable
 return envelope ?& '{payload,attempts}' and not envelope ?| '{redacted,withheld}';
 
 -- Returns the keys of an envelope that need more than a viewer's rights: edited, origin and the saved values. Those
--- that the caller may not see are left out, and named in the key "withheld".
+-- that the caller may not see are left out, and named in the key "withheld". So are "errors", if they are redacted.
 create or replace function rdq._guarded_fields(task rdq.task, life integer) returns jsonb
 language plpgsql stable
 as $$
@@ -168,12 +168,16 @@ declare
   withheld text[];
   origin constant rdq.origin := (select o from rdq.origin o where o.task_id = task.id);
   saved constant jsonb := rdq._saved_fields(task.id);
+  is_whole constant boolean := rdq._sees_whole_payloads(task.queue);
 begin
+  if not is_whole and exists (select from rdq.attempt a where a.task_id = task.id and a.outcome <> 'SUCCEEDED') then
+    withheld := '{errors}';
+  end if;
   if life > 0 then
     -- Only those who see whole payloads get "edited". Its hash of the first payload would confirm a guess at a redacted
     -- value, and so would the mere fact that an edit has changed something.
-    if not rdq._permitted(task.queue, rdq._queue_patterns('inspector')) or cardinality(rdq._hidden_paths(task.queue)) > 0 then
-      withheld := '{edited}';
+    if not is_whole then
+      withheld := withheld || 'edited'::text;
     elsif num_nonnulls(task.first_handler, task.first_payload_hash) > 0 then
       fields := jsonb_build_object('edited', jsonb_build_object(
         'first_handler', task.first_handler, 'first_payload_sha256', encode(task.first_payload_hash, 'hex'),
@@ -191,7 +195,7 @@ begin
     withheld := withheld || 'origin'::text;
   end if;
   if saved is not null then
-    if rdq._may_read_saved_values(task.queue) then
+    if is_whole then
       fields := fields || saved;
     else
       withheld := withheld || array(select k.kind from jsonb_object_keys(saved -> 'saved') k (kind) order by 1);

@@ -15,7 +15,10 @@ declare
   warning text;
 begin
   -- Drop only the keys that are null. The steps below check some values and normalise them, but remove no condition.
-  filter := jsonb_strip_nulls(rdq._read_object('filter', filter, rdq._filter_kinds()));
+  filter := jsonb_strip_nulls(rdq._read_object(
+    'filter', case when filter ? 'message' and jsonb_typeof(filter) = 'object' then filter - 'whole_in' else filter end,
+    rdq._filter_kinds()
+  ));
   queue := filter ->> 'queue';
   if rdq._where_path(filter ->> 'where') is not null then
     if queue is null then
@@ -49,6 +52,10 @@ begin
   for warning in select w.warning from rdq._field_warnings(filter) w where filter ? 'where' loop
     raise notice '%', warning using errcode = 'RD002';
   end loop;
+  -- A message matches as this caller sees it, also when a tick goes on with the caller's run.
+  if filter ? 'message' and rdq._whole_in() is not null then
+    filter := filter || jsonb_build_object('whole_in', rdq._whole_in());
+  end if;
   return filter;
 end
 $$;

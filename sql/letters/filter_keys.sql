@@ -100,6 +100,12 @@ return (filter ->> 'queue' is null or queue collate "C" = filter ->> 'queue')
   -- A cancelled task keeps its fingerprint, but belongs to no cause, unless the filter also gives a dead_reason.
   and (filter ->> 'cause' is null or filter ? 'dead_reason' or reason collate "C" <> 'CANCELLED');
 
+-- Tells whether a message contains a text, which may have been copied from a chat.
+create or replace function rdq._contains(message text, typed text) returns boolean
+language sql immutable parallel safe
+-- Inlined. strpos() would also count the characters before the match, and take twice as long for one deep in the message.
+return split_part(message collate "C", typed, 1) <> message or rdq._has_copied(message, typed);
+
 -- Tells whether a letter matches a filter, and its queue matches patterns. Null counts as false.
 create or replace function rdq._matches(letter rdq.dead, filter jsonb, patterns text[]) returns boolean
 language sql stable
@@ -110,11 +116,13 @@ return rdq._cause_matches(
     filter, letter.queue, letter.handler, letter.error_type, letter.error_class, letter.reason, letter.fingerprint
   )
   and (filter ->> 'code_version' is null or letter.code_version = filter ->> 'code_version')
-  -- Tests whether the message contains the text. strpos() would also count the characters before the match, and take
-  -- twice as long for one that is deep in the message.
-  and (filter ->> 'message' is null
-    or split_part(letter.message collate "C", filter ->> 'message', 1) <> letter.message
-    or rdq._has_copied(letter.message, filter ->> 'message'))
+  and (filter ->> 'message' is null or case
+    when not filter ? 'whole_in' or filter -> 'whole_in' ? letter.queue
+      then rdq._contains(letter.message, filter ->> 'message')
+    -- Redacting is slow. A text without its marks can be in the result only if it is in the message.
+    when filter ->> 'message' ~ '[<>()]|[.]{3}' or rdq._contains(letter.message, filter ->> 'message')
+      then rdq._contains(rdq._redacted_message(letter.message), filter ->> 'message')
+  end)
   and (filter ->> 'since' is null or letter.dead_at >= rdq._bound(filter, 'since'))
   and (filter ->> 'until' is null or letter.dead_at < rdq._bound(filter, 'until'))
   and (filter ->> 'redrive_id' is null or letter.redrive_id = (filter ->> 'redrive_id')::uuid)

@@ -61,7 +61,7 @@ begin
   from rdq._saved_values(id_sought) s
   where status = 'SUCCEEDED' and s.kind = 'result'
     and s.attempt_no = (select max(a.attempt_no) from rdq.attempt a where a.task_id = id_sought);
-  redacted := found and not rdq._may_read_saved_values(its_queue);
+  redacted := found and not rdq._sees_whole_payloads(its_queue);
   if not redacted then
     result := saved.value;
     problem := saved.problem;

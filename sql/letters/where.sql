@@ -361,15 +361,22 @@ begin
 end
 $$;
 
--- Hides the "where" of a stored filter from those who may not see payloads.
+-- Hides the "where" of a stored filter from those who may not see payloads, and its "message" from those who see only
+-- redacted errors, unless it was matched with those.
 create or replace function rdq._shown_filter(filter jsonb) returns jsonb
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
-  select case
-    when rdq._permitted(filter ->> 'queue', rdq._queue_patterns('inspector')) then filter
-    else filter || jsonb_build_object('where', rdq._redaction_mark()::jsonb)
-  end
+  select filter - 'whole_in' || coalesce(jsonb_object_agg(k.key, rdq._redaction_mark()::jsonb), '{}')
+  from (
+    select 'where' where filter ? 'where' and not rdq._permitted(filter ->> 'queue', rdq._queue_patterns('inspector'))
+    union all
+    select 'message' where filter ? 'message' and case
+      when filter ? 'queue' then not rdq._sees_whole_payloads(filter ->> 'queue')
+        and coalesce(filter -> 'whole_in' ? (filter ->> 'queue'), true)
+      else not coalesce(rdq._whole_in() @> coalesce(filter -> 'whole_in', 'null'), true)
+    end
+  ) k (key)
 $$;
 
 -- Returns the text that stands for what was erased.

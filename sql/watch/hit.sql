@@ -74,7 +74,8 @@ end
 $$;
 
 -- Finds the latest attempt of a task that contains a term, and returns where: error_type, message, stack or detail.
-create or replace function rdq._quoted_in(task_id uuid, sieves bytea[], pattern text) returns setof text
+-- hidden is as for _parts_with(), or null for a viewer. Unless it is empty, only the redacted message is searched.
+create or replace function rdq._quoted_in(task_id uuid, hidden jsonb, sieves bytea[], pattern text) returns setof text
 language sql stable
 -- The planner inlines this function into the calling query.
 as $$
@@ -83,6 +84,10 @@ as $$
   cross join lateral (
     select case
       when rdq._has(a.error_type, sieves, pattern) then 'error_type'
+      when hidden is distinct from '[]' then case
+        when not rdq._has(a.message, sieves, pattern) then null
+        when rdq._has(rdq._redacted_message(a.message), sieves, pattern) then 'message'
+      end
       when rdq._has(a.message, sieves, pattern) then 'message'
       when a.stack is not null and coalesce(
         (
@@ -146,7 +151,7 @@ begin
       ),
       coalesce(
         (
-          select concat('; snoozed', ' (' || rdq._one_line(s.message) || ')')
+          select concat('; snoozed', ' (' || rdq._one_line(rdq._shown_message(s.message, task.queue)) || ')')
           from rdq._final_snooze(task.task_id, task.redrive_count) s
         ),
         '; failed with ' || error

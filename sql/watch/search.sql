@@ -71,7 +71,8 @@ nothing, it looks for a `run`, and takes 8 to 12 digits for the end of an id, as
 Then it reads tasks. It finds the last 8 digits of an `id`, and the term in a `dedupe_key`, a `lane`, the `name=value` of a `header`, the
 `payload` as `rdq.payload` shows it to you, that of an `event`, or the payload before an `edit`; and in the `error_type`, `message`, `stack`
 or `detail` of any attempt. The term is text, and is also found where JSON or a URL has escaped it. Upper and lower case differ, except in
-ids, fingerprints, and a term that has an `@`. It reads a `checkpoint` or `result` too, if you may see it.
+ids, fingerprints, and a term that has an `@`. It reads a `checkpoint` or `result` too, if you may see it. Of a redacted error,
+it reads only the type and what you see of the message.
 
 A call stops at `max_rows` hits, or after a second. To go on, give `page` as `after`; it is null when all were read. `read_until` is the
 time of the last task read. `payloads_read` is less than `tasks_read` where you are not an inspector.
@@ -277,7 +278,7 @@ declare
         ) end
         offset 0
       ) w (part)
-      left join lateral rdq._quoted_in(k.id, sieves, pattern) q (part) on true
+      left join lateral rdq._quoted_in(k.id, hidden -> k.queue, sieves, pattern) q (part) on true
       where k.queue = coalesce(queue, k.queue) and rdq._permitted(k.queue, visible)
       offset 0
     ) m on true;

@@ -251,7 +251,8 @@ seconds, or is a call of `rdq.work` whose handler is running.';
 create or replace view rdq.audit_log with (security_barrier) as
 select
   a.id, a.at, a.actor, a.action, a.queue, a.task_id, a.redrive_id,
-  case when a.filter ? 'where' then rdq._shown_filter(a.filter) else a.filter end as filter, a.affected, a.reason,
+  case when a.filter ?| '{where,message}' then rdq._shown_filter(a.filter) else a.filter end as filter,
+  a.affected, a.reason,
   case
     when a.action in ('redrive', 'revert') and a.before ? 'payload'
       then a.before || '{"payload": null}' || rdq._payload_fields(a.queue, decode(a.before ->> 'payload', 'base64'))

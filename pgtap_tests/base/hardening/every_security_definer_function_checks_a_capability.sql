@@ -31,7 +31,8 @@ insert into argument values
   ('task_id', :'task_id'), ('task_ids', array[:'task_id']), ('claim_token', :'claim_token'), ('claim_tokens', array[:'claim_token']),
   ('run_id', :'run_id'), ('redrive_id', :'run_id'), ('purge_id', md5('purge')), ('prefix', left(:'task_id', 30)),
   ('token_id', (select id from rdq.token)), ('secret_hash', (select secret_hash from rdq.token)),
-  ('fingerprints', array[rdq.fingerprint('hidden', 'hidden', null)]), ('filter', '{"queue": "hidden"}'), ('_shown_filter.filter', '{}'),
+  ('fingerprints', array[rdq.fingerprint('hidden', 'hidden', null)]), ('filter', '{"queue": "hidden"}'),
+  ('_shown_filter.filter', '{"where": "hidden", "message": "hidden"}'),
   ('tasks', '[{"handler": "h", "payload": 1}]'), ('envelopes', jsonb_build_array(rdq.envelope(:'task_id'))),
   ('after', null), ('sessions', null), ('verb', 'redrive'), ('status', 'DEAD'), ('group_by', 'handler'), ('capability', 'viewer'),
   ('find_cause.name', rdq.fingerprint('hidden', 'hidden', null)),
@@ -54,7 +55,7 @@ select p.oid::regprocedure as function, format('select jsonb_agg(to_jsonb(r)) fr
 from pg_proc p
 where p.pronamespace = 'rdq'::regnamespace and p.prosecdef and p.proname not in (
   -- These compute from their arguments alone.
-  'fingerprint', 'audit_verb', 'run_parameters', '_shown_payload',
+  'fingerprint', 'audit_verb', 'run_parameters', '_shown_payload', '_redacted_message',
   -- This changes only how the caller's own transaction commits on Citus.
   '_force_two_phase_commit'
 );

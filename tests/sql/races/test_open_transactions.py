@@ -206,6 +206,7 @@ CALLS = {
         "fingerprint": "('h', 'E', 'm')",
         "search": "('x', %(q)s)",
         "retention_summary": "(%(q)s)",
+        "errors_are_redacted": "(%(q)s)",
         "runs": "",
         "run_status": "(%(running)s)",
         "run_tasks": "(%(running)s)",
