@@ -41,15 +41,6 @@ language sql volatile
 -- The object is posted to chats as it is, so it has none of their other keys, such as type, channel or priority.
 return jsonb_build_object('kind', kind, 'at', clock_timestamp(), 'queue', queue, 'url', path, 'text', text) || fields;
 
--- Shortens each URL in a text to its scheme and host. The rest may be a secret, as in the URL of a chat's webhook.
-create or replace function rdq._without_paths(content text) returns text
-language sql immutable strict
-return regexp_replace(
-  regexp_replace(content collate "C", E'(://)(?:[^/?#\\s]*@)?([^/?#\\s''"]*)(?:([/?#])[^\\s''"]*)?', E'\\1\\2\\3', 'g'),
-  -- As urllib3 names it.
-  E'(url: /)\\S+', E'\\1', 'g'
-);
-
 -- Returns somebody's text on one line, in a form that Slack and Mattermost show without a mention, a link or markup.
 create or replace function rdq._quoted_for_chat(content text) returns text
 language plpgsql stable strict
