@@ -55,7 +55,7 @@ select pg_temp.refuse(), pg_temp.hear();
 select pg_temp.order_of('lee@shop.example') from generate_series(1, 6);
 select pg_temp.refuse(), pg_temp.hear(), pg_temp.order_of('ok');
 select rdq.complete(c.task_id, c.claim_token) from rdq.claim('{q}', 'w') c;
-select alike(pg_temp.hear('2 minutes'), '%kim@shop.example%', 'the end of a cause quotes its first task');
+select alike(pg_temp.hear('2 minutes'), '%no mailbox%', 'the end of a cause quotes its first task, redacted');
 select rdq.erase_many(array[:'first']::uuid[]);
 select is(pg_temp.copies(), '', 'and that quote goes');
 select is(count(*), 1::bigint, 'but not the news') from event e where e.body ->> 'kind' = 'cause_over' and e.body ->> 'text' like '%[erased]%';

@@ -47,8 +47,9 @@ class Event:
 class DeadEvent(Event):
     """A task has died. The kind is ``dead``, ``new_cause`` or ``cause_returned``.
 
-    The fields are those of its dead letter. `message` has at most 200 characters, and its URLs end
-    after their hosts, because the rest may be secret.
+    The fields are those of its dead letter. `message` is redacted, as for a viewer. Only in a
+    ``dead`` event of a queue without ``redact``, it is the first 200 characters of the message,
+    whose URLs end after their hosts.
     """
 
     task_id: UUID

@@ -167,7 +167,8 @@ begin
       r.verb, r.states, r.is_listed, r.edit, r.edits_hash, r.clear_checkpoint,
       case when known.forgotten_at is null then r.patch::text end,
       r.to_queue, r.to_handler, r.to_handler_version, (r.filter ->> 'since')::timestamptz, (r.filter ->> 'until')::timestamptz,
-      r.filter - array['since', 'until', case when r.filter ? 'cause' then 'fingerprints' end, case when r.is_listed then 'queue' end]
+      r.filter - array['since', 'until', 'whole_in', case when r.filter ? 'cause' then 'fingerprints' end,
+        case when r.is_listed then 'queue' end]
         - case r.verb when 'purge' then 'where' else '' end
     ))
     from unnest(array[known, run]) r

@@ -65,12 +65,28 @@ begin
 end
 $$;
 
+-- Returns what an event has of an error's message: no more than a viewer sees, since nobody knows who reads a chat.
+create or replace function rdq._message_for_event(message text) returns text
+language sql immutable
+return rdq._without_paths(rdq._redacted_message(message));
+
+-- Returns "type: message" as a new line of an event's text, or null if both are missing.
+create or replace function rdq._error_for_chat(error_type text, message text) returns text
+language sql stable
+return E'\n' || rdq._quoted_for_chat(nullif(concat_ws(': ', error_type, rdq._message_for_event(message)), ''));
+
 -- Returns an event that describes a dead letter, without payload, headers or stack.
 create or replace function rdq._death_event(kind text, letter rdq.dead) returns jsonb
 language plpgsql
 as $$
 declare
   lane constant text := case when letter.lane_id is not null then (select t.lane from rdq.task t where t.id = letter.task_id) end;
+  -- The handler of on_dead may need the values. But an event's queue does not hide what that of its task does.
+  message constant text := case
+    when kind = 'dead' and (select q.redact = '{}' from rdq.queue q where q.queue = letter.queue)
+      then rdq._without_paths(letter.message)
+    else rdq._message_for_event(letter.message)
+  end;
 begin
   return rdq._event(
     kind, letter.queue,
@@ -78,11 +94,11 @@ begin
     format(case letter.reason when 'CANCELLED' then '%s task of `%s` was cancelled in queue `%s`%s.' else '%s task of `%s` died in queue `%s`%s (%s).%s' end,
       case kind when 'dead' then 'A' else 'A resolved cause has returned: a' end,
       letter.handler, letter.queue, ', lane ' || rdq._quoted_for_chat(lane), letter.reason,
-      E'\n' || rdq._quoted_for_chat(nullif(concat_ws(': ', letter.error_type, letter.message), ''))),
+      rdq._error_for_chat(letter.error_type, letter.message)),
     jsonb_build_object(
       'task_id', letter.task_id, 'handler', letter.handler, 'lane', lane, 'redrive_count', letter.life,
       'dead_reason', letter.reason, 'error_class', letter.error_class, 'error_type', letter.error_type,
-      'message', rdq._without_paths(letter.message), 'fingerprint', letter.fingerprint, 'code_version', letter.code_version
+      'message', message, 'fingerprint', letter.fingerprint, 'code_version', letter.code_version
     )
   );
 end

@@ -25,12 +25,14 @@ language plpgsql stable
 as $$
 begin
   return array(
-    select rdq._quoted_for_chat(concat_ws(': ', e.error_type, e.message))
+    select distinct rdq._quoted_for_chat(concat_ws(': ', e.error_type, m.message))
     from (
       select a.error_type, left(a.message, 200) collate "C" from rdq.attempt a where a.task_id = any (task_ids)
       union
       select t.error_type, t.message from rdq.incident_record t where t.task_id = any (task_ids)
     ) e (error_type, message)
+    -- Incidents have the whole message, and so have the events that 0.8.0 has stored.
+    cross join unnest(array[e.message, rdq._message_for_event(e.message)]) m (message)
     where e.message <> ''
   );
 end

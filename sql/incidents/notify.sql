@@ -256,7 +256,7 @@ begin
     ),
     jsonb_build_object(
       'task_id', fact.task_id, 'fingerprint', fact.fingerprint, 'lane', fact.lane, 'lanes', (array_remove(lanes, null))[:100],
-      'again', again, 'error_class', fact.error_class, 'message', rdq._without_paths(fact.message), 'code_version', fact.code_version
+      'again', again, 'error_class', fact.error_class, 'message', rdq._message_for_event(fact.message), 'code_version', fact.code_version
     ) || case kind when 'new_cause' then jsonb_build_object('dead_reason', fact.kind, 'redrive_count', fact.life) else '{}' end
       || rdq._group_fields(first.handler || together.handlers, fact.fingerprint || together.fingerprints),
     -- The event's weight in the limit of five an hour: one for each lane. It is five at once if the cause is now
@@ -338,13 +338,6 @@ return case
   when cardinality(handlers) > 1 then jsonb_build_object('handlers', handlers[:100], 'fingerprints', fingerprints[:100])
   else '{}'
 end;
-
--- Returns "type: message" as a new line of an announcement, or null if both are missing.
-create or replace function rdq._error_for_chat(error_type text, message text) returns text
-language sql stable
-return E'\n' || rdq._quoted_for_chat(nullif(concat_ws(': ', error_type, message), ''))
-  -- A message of this length has probably been cut, because _observations() keeps only 200 characters.
-  || case when length(message) >= 200 then ' ...' else '' end;
 
 -- Lists up to five lanes for an announcement, as in ", lanes `a`, `b`", to follow the name of their queue. Returns null
 -- if there are none.

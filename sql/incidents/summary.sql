@@ -181,13 +181,13 @@ begin
       end
     ),
     jsonb_build_object(
-      'cause', first.cause, 'message', rdq._without_paths(first.message), 'lane', lane, 'lanes', s.lanes[:100],
+      'cause', first.cause, 'message', rdq._message_for_event(first.message), 'lane', lane, 'lanes', s.lanes[:100],
       'dead_letters', s.dead + beside, 'retrying', s.waiting, 'at_least', s.at_least
     ) || case kind when 'cause_ongoing' then jsonb_build_object('since', s.since) else jsonb_build_object('command', command) end
       || case when s.tasks > 0 then jsonb_build_object('delivered', s.delivered, 'given_up', s.given_up, 'tasks', s.tasks) else '{}' end
       || jsonb_strip_nulls(jsonb_build_object(
         'dead_elsewhere', elsewhere.letters, 'latest_error_type', latest.error_type,
-        'latest_message', rdq._without_paths(latest.message)
+        'latest_message', rdq._message_for_event(latest.message)
       )) || rdq._group_fields(s.handlers, s.fingerprints)
   );
 end

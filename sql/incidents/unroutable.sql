@@ -269,7 +269,7 @@ begin
     ),
     jsonb_build_object(
       'task_id', incident.task_id, 'lane', null, 'lanes', '[]'::jsonb, 'again', false, 'error_class', null,
-      'message', rdq._without_paths(incident.message), 'code_version', declined.code_version,
+      'message', rdq._message_for_event(incident.message), 'code_version', declined.code_version,
       'fingerprint', incident.cause
     )
   );
@@ -311,7 +311,7 @@ begin
       ) then rdq._expiry_for_chat() end
     ),
     jsonb_build_object(
-      'cause', incident.cause, 'message', rdq._without_paths(incident.message), 'lane', null, 'lanes', '[]'::jsonb,
+      'cause', incident.cause, 'message', rdq._message_for_event(incident.message), 'lane', null, 'lanes', '[]'::jsonb,
       'dead_letters', dead, 'retrying', waiting, 'at_least', finding = 'taken' or dead = most_letters,
       'command', command, 'fingerprint', incident.cause
     )

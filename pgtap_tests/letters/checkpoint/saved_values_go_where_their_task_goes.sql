@@ -49,7 +49,7 @@ select $$select s.hits #>> '{0,found_in}' from rdq.search('kim@shop') s$$ as sea
 select is(pg_temp.as_role('rdq_test_operator', :'search'), 'checkpoint', 'a search finds a term in it');
 select from rdq.alter_queue('q', '{"redact": ["$.card"]}');
 select ok(
-  coalesce(pg_temp.as_role(r, :'search'), '') = '' and e !~ 'kim' and e::jsonb -> 'withheld' = '["checkpoint"]',
+  coalesce(pg_temp.as_role(r, :'search'), '') = '' and e !~ 'kim' and e::jsonb -> 'withheld' = '["errors", "checkpoint"]',
   'neither a search nor an envelope shows it to ' || r
 ) from unnest('{rdq_test_viewer,rdq_test_operator}'::text[]) r, pg_temp.as_role(r, :'export') e;
 select pg_temp.as_role('rdq_test_operator', :'export') as partial, rdq.envelope(:'id') as whole \gset
