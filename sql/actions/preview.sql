@@ -135,19 +135,22 @@ set plan_cache_mode = force_custom_plan
 as $$
 declare
   weight constant numeric := greatest(run.matched / 2000.0, 1);
+  whole_in constant jsonb := rdq._whole_in();
 begin
   return (
     with drawn as materialized (
       select distinct uuid_hash_extended(s.task_id, 0), s.task_id from rdq._selected_ids(run, task_ids, chosen) s order by 1 limit 2000
     ),
     sample as materialized (
-      select d.fingerprint, d.handler, d.error_type, d.message, d.lane_id, d.dead_at as at
+      select d.fingerprint, d.handler, d.error_type, d.message, d.queue, d.lane_id, d.dead_at as at
       from rdq._letters_among(array(select s.task_id from drawn s), '{dead,archived}') d
       union all
       select f.*
       from drawn s
       cross join lateral (
-        select rdq._cause_of(t.handler, a, null), t.handler, coalesce(a.error_type, nullif(a.outcome, 'FAILED')), left(a.message, 200), d.lane_id, a.finished_at
+        select
+          rdq._cause_of(t.handler, a, null), t.handler, coalesce(a.error_type, nullif(a.outcome, 'FAILED')),
+          left(a.message, 200), d.queue, d.lane_id, a.finished_at
         from rdq.due d
         join rdq.task t on t.id = d.task_id
         cross join lateral rdq._causing_attempt(d.task_id, d.life) a
@@ -162,7 +165,8 @@ begin
       from (
         select
           s.fingerprint collate "C", min(s.handler) as handler, min(s.error_type) as error_type, count(*) as size,
-          array_agg(s.message order by s.at desc) as texts, array_agg(s.lane_id) as lane_ids
+          array_agg(rdq._shown_message(s.message, s.queue, whole_in) order by s.at desc) as texts,
+          array_agg(s.lane_id) as lane_ids
         from sample s
         group by 1
         order by size desc, 1

@@ -72,6 +72,7 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   began_at constant timestamptz := (select r.began_at from rdq.run r where r.run_id = redrive_id);
+  whole_in constant jsonb := rdq._whole_in();
 begin
   return (
     with task as (
@@ -91,7 +92,7 @@ begin
       select
         k.task_id, k.reason is not null as dead, coalesce(k.fingerprint, c.fingerprint) collate "C" as fingerprint,
         coalesce((latest.attempt).error_type, nullif((latest.attempt).outcome, 'FAILED'), k.reason) collate "C" as error_type,
-        left((latest.attempt).message, 200) collate "C" as message,
+        rdq._shown_message(left((latest.attempt).message, 200), t.queue, whole_in) collate "C" as message,
         c.fingerprint = rdq._cause_of(t.handler, earlier.attempt, k.reason) or (
           ((latest.attempt).stack is null) <> ((earlier.attempt).stack is null)
           and (latest.attempt).error_type = (earlier.attempt).error_type
@@ -101,7 +102,8 @@ begin
       -- A broker's message that failed again after its success was presumed has become a new task. Its failure before
       -- the redrive belongs to the earlier task, whose id is in the header late_failure_of.
       cross join lateral (
-        select t.handler, coalesce(case when k.life = 0 then rdq._uuid_or_null(t.headers ->> 'late_failure_of') end, t.id) as sent_id
+        select t.queue, t.handler,
+          coalesce(case when k.life = 0 then rdq._uuid_or_null(t.headers ->> 'late_failure_of') end, t.id) as sent_id
         from rdq.task t
         where t.id = k.task_id
         limit 1
@@ -168,13 +170,17 @@ as $$
 declare
   patterns constant text[] := rdq._queue_patterns('viewer');
   cause constant text collate "C" := rdq._only_fingerprint(filter);
+  whole_in constant jsonb := rdq._whole_in();
   narrowed constant jsonb := jsonb_strip_nulls(jsonb_build_object(
-    'queue', filter ->> 'queue', 'lane', filter ->> 'lane', 'message', filter ->> 'message'
+    'queue', filter ->> 'queue', 'lane', filter ->> 'lane', 'message', filter ->> 'message', 'whole_in', whole_in
   ));
 begin
   return case when filter ?| '{fingerprint,cause}' then coalesce(
     (
-      select concat(coalesce(d.error_type, d.reason), ' in ', d.handler, ': ' || nullif(rdq._one_line(d.message), ''))
+      select concat(
+        coalesce(d.error_type, d.reason), ' in ', d.handler,
+        ': ' || nullif(rdq._one_line(rdq._shown_message(d.message, d.queue, whole_in)), '')
+      )
       from rdq._newest_of_cause(cause, 'infinity', 100) d
       where rdq._matches(d, narrowed, patterns)
       limit 1

@@ -60,11 +60,12 @@ comment on function rdq.dlq_groups(jsonb, integer, text) is
 `share` is the group''s part of all matching dead letters, from 0 to 1. `growing` is true if one of the group died
 in the last five minutes, and not by a cancel. The sample is the one that died last.
 
-- `messages`: the five most frequent, each with `message`, `count` and one whole `example`. If there are more, words that
+- `messages`: the five most frequent, each with `message`, `count` and one `example`. If there are more, words that
   vary are shown as `<*>`. `other_messages` counts the dead letters with any other.
 - `lanes`: the five most frequent, each with `lane` and `count`. `other_lanes` counts the dead letters in any other.
 - `sampled`: how many dead letters those four columns count. One call reads about 10,000, or 3,000 for more than
-  twenty groups. So of a large group it reads only the oldest and the newest, and `sampled` is less than `count`.
+  twenty groups or redacted errors. So of a large group it reads only the oldest and the newest, and `sampled` is less
+  than `count`.
 
 For the next page, give the value of `page` in the last row as `after`. A group whose count changes in between may move
 to another page; the same `until` in each call keeps new deaths from moving it.
@@ -185,11 +186,14 @@ set enable_nestloop = on
 set jit = off
 set plan_cache_mode = force_custom_plan
 as $$
+declare
+  whole_in constant jsonb := rdq._whole_in();
 begin
   return query
   select
     g.fingerprint, e.handler, e.error_type, g.size, e.first_at, e.last_at, g.queues, g.reasons, g.classes, g.versions,
-    e.task_id, e.message, g.share::double precision,
+    e.task_id, rdq._shown_message(e.message, (select d.queue from rdq.dead d where d.task_id = e.task_id), whole_in),
+    g.share::double precision,
     rdq._is_growing(e.last_at) and ('CANCELLED' <> all (g.reasons) or exists (
       select
       from rdq._newest_of_cause(g.fingerprint, e.last_at, 1000) d
@@ -272,8 +276,8 @@ create or replace function rdq._is_growing(last_dead_at timestamptz) returns boo
 language sql volatile
 return last_dead_at > clock_timestamp() - interval '5 minutes';
 
--- Returns the times of the first and the last death in a group of matching dead letters, and the id, handler and error
--- of the last. first_at and last_at are looked up unless they are given. size is the number of letters in the group.
+-- Returns the times of the first and the last death in a group of matching dead letters, and the id, handler and whole
+-- error of the last. first_at and last_at are looked up unless they are given. size counts the letters of the group.
 create or replace function rdq._group_ends(
   fingerprint text, queues text[], reasons text[], size bigint, filter jsonb, patterns text[],
   inout first_at timestamptz, inout last_at timestamptz, out task_id uuid, out handler text, out error_type text, out message text

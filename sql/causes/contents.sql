@@ -5,8 +5,9 @@
 -- by masking their rare words: "user 17 not found" and "user 23 not found" become "user <*> not found". This goes by
 -- word frequency, and not by the rules of the fingerprint, so it can show errors that those rules have wrongly merged.
 --
--- One call reads 10,000 dead letters, or 3,000 if it counts more than twenty groups. Small groups are read whole. The
--- large ones share the rest of that budget, and are sampled from their oldest and their newest letters.
+-- One call reads 10,000 dead letters, or 3,000 if it counts more than twenty groups or must redact messages. Small
+-- groups are read whole. The large ones share the rest of that budget, and are sampled from their oldest and their
+-- newest letters. Messages are redacted before they are counted, or the counts would tell which values are equal.
 
 create or replace function rdq.dlq_recent(fingerprints text[])
 returns table (
@@ -26,8 +27,11 @@ as $$
   select v.filter ->> 'fingerprint', g.texts[1], g.reasons, cardinality(g.texts) = 250, s.*
   from (select distinct unnest(array_remove(fingerprints, null)) collate "C" order by 1) f (given)
   cross join lateral rdq._visible_filter(jsonb_build_object('fingerprint', f.given)) v (filter)
+  cross join (select rdq._whole_in() offset 0) w (whole_in)
   cross join lateral (
-    select array_agg(d.message order by d.ordinality), array_agg(d.lane_id), array_agg(distinct d.reason)
+    select
+      array_agg(rdq._shown_message(d.message, d.queue, w.whole_in) order by d.ordinality), array_agg(d.lane_id),
+      array_agg(distinct d.reason)
     from rdq._newest_dead(v.filter, rdq._queue_patterns('viewer'), 250) with ordinality d
     having count(*) > 0
   ) g (texts, lane_ids, reasons)
@@ -86,7 +90,11 @@ language plpgsql stable
 -- Runs with the planner settings of its caller, which has a custom plan.
 as $$
 declare
-  budget constant integer := case when jsonb_array_length(groups) > 20 then 3000 else 10000 end;
+  whole_in constant jsonb := rdq._whole_in();
+  redacts constant boolean := exists (
+    select from jsonb_to_recordset(groups) g (queues text[]) where not whole_in ?& g.queues
+  );
+  budget constant integer := case when redacts or jsonb_array_length(groups) > 20 then 3000 else 10000 end;
   -- If no index serves the filter and all matches fit the budget (count / share is their total), find them in one scan.
   -- A walk through each fingerprint might pass a million letters between two matches.
   reads_all constant boolean := filter ?| rdq._keys_by_lookup('row', 'search')
@@ -97,7 +105,9 @@ begin
   from (
     select l.fingerprint, array_agg(l.message) as messages, array_agg(l.lane_id) as lane_ids
     from (
-      select d.fingerprint, d.message, d.lane_id from rdq._dead_matching(filter, patterns) d where reads_all
+      select d.fingerprint, rdq._shown_message(d.message, d.queue, whole_in) as message, d.lane_id
+      from rdq._dead_matching(filter, patterns) d
+      where reads_all
       union all
       select d.* from rdq._oldest_and_newest(filter - '{fingerprint,fingerprints}'::text[], patterns, groups, budget) d where not reads_all
     ) l
@@ -134,7 +144,7 @@ language sql immutable
 return (select coalesce(sum((e.entry -> 'count')::bigint), 0) from jsonb_array_elements(entries) e (entry));
 
 -- Samples about "budget" matching dead letters from these groups: all of a small group, and the oldest and the newest
--- of a large one.
+-- of a large one. Their messages are as the caller may see them.
 create or replace function rdq._oldest_and_newest(filter jsonb, patterns text[], groups jsonb, budget integer)
 returns table (fingerprint text, message text, lane_id uuid)
 language plpgsql stable
@@ -148,10 +158,11 @@ as $$
 declare
   most constant bigint :=
     greatest(floor(rdq._fair_share(array(select g.count from jsonb_to_recordset(groups) g (count bigint)), budget)), 10);
+  whole_in constant jsonb := rdq._whole_in();
 begin
   -- The row comparisons and the "order by" force dead_by_fingerprint, which is read from both ends of each group.
   return query
-  select d.fingerprint, d.message, d.lane_id
+  select d.fingerprint, rdq._shown_message(d.message, d.queue, whole_in), d.lane_id
   from jsonb_to_recordset(groups) g (fingerprint text, count bigint, first_dead_at timestamptz, last_dead_at timestamptz)
   cross join lateral (
     (select d.*

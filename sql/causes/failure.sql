@@ -45,9 +45,9 @@ end
 $$;
 
 comment on function rdq.causes(jsonb, integer, text) is
-'Returns a page of the view `rdq.causes`, with whole messages and more columns. It counts only the tasks that match `filter`,
-which is that of `rdq.dlq_list`. For a failing task, `since` and `until` limit the time of its last failure; `dead_reason`,
-`redrive_id` and `task_ids` leave only dead letters.
+'Returns a page of the view `rdq.causes`, with longer messages and more columns. It counts only the tasks that match
+`filter`, which is that of `rdq.dlq_list`. For a failing task, `since` and `until` limit the time of its last failure;
+`dead_reason`, `redrive_id` and `task_ids` leave only dead letters.
 
 - `fingerprints`: all that the cause has, whatever the filter; the one with the most matching dead letters comes first
 - `top_lanes`: the five lanes with the most tasks, each with `lane` and `count`
@@ -108,6 +108,7 @@ declare
   -- drawn from the matching tasks, so that a rare match is not missed.
   is_narrowed constant boolean := visible - '{queue,cause,fingerprint,fingerprints}'::text[] <> '{}';
   last_row constant text[] collate "C" := string_to_array(after collate "C", ' ');
+  whole_in constant jsonb := rdq._whole_in();
 begin
   if after collate "C" !~ '^[0-9]{1,18} [0-9a-f]{16} [^ ]+$' then
     raise sqlstate 'RD002' using
@@ -186,7 +187,7 @@ begin
   -- Look up the details only for the causes on this page. "print" has a row for each of their fingerprints; the one
   -- with the most dead letters gives the cause its message.
   print as (
-    select p.queue, p.cause, p.fingerprint, p.dead, e.handler, e.error_type, e.message, e.first_at, e.last_at
+    select p.queue, p.cause, p.fingerprint, p.dead, e.task_id, e.handler, e.error_type, e.message, e.first_at, e.last_at
     from (
       select n.queue, n.cause, n.fingerprint, sum(n.dead)::bigint, array_agg(distinct n.reason), min(n.first_at), max(n.last_at)
       from named n
@@ -197,7 +198,8 @@ begin
       p.fingerprint, array[p.queue], p.reasons, p.dead, of_dead - 'fingerprints' || jsonb_build_object('queue', p.queue), null, p.first_at, p.last_at
     ) e
     union all
-    select r.queue, n.cause, r.fingerprint, 0, r.handler, r.error_type, r.message, r.first_failed_at, r.failed_at
+    select r.queue, n.cause, r.fingerprint, 0, r.task_id, r.handler, r.error_type, r.message,
+      r.first_failed_at, r.failed_at
     from retrying r
     join (select distinct n.queue, n.fingerprint, n.cause from named n) n on (n.queue, n.fingerprint) = (r.queue, r.fingerprint)
   ),
@@ -216,7 +218,15 @@ begin
     group by 1, 2
   )
   select
-    s.queue, s.cause, d.handler, d.error_type, coalesce(f.pattern, d.message), s.failing, s.dead, coalesce(l.lanes, 0), s.exact,
+    s.queue, s.cause, d.handler, d.error_type,
+    case
+      when f.pattern is null then rdq._shown_message(d.message, s.queue, whole_in)
+      when whole_in is null or whole_in ? s.queue then f.pattern
+      else rdq._redacted_pattern(array(
+        select distinct on (p.fingerprint) p.task_id from print p where (p.queue, p.cause) = (s.queue, s.cause)
+      ))
+    end,
+    s.failing, s.dead, coalesce(l.lanes, 0), s.exact,
     d.largest || array_remove(f.prints, d.largest),
     (
       select coalesce(jsonb_agg(jsonb_build_object('lane', n.lane, 'count', t.size) order by t.size desc, n.lane collate "C"), '[]')
@@ -311,7 +321,7 @@ a retry, `dead` the dead letters, and `lanes` the lanes that have either. Cancel
 - `cause`: a fingerprint, or the name of five or more that look alike. Give it to a filter as `cause`, with the `queue`. Of a
   queue''s dead letters, at most 10,000 fingerprints are folded.
 - `message`: that of one task, or the pattern of the look-alikes. It is cut so that the rows fit 120 columns, but to no less than
-  20 characters. `rdq.causes()` and `rdq.failures` have it whole. Where that would make two errors look the same,
+  20 characters. `rdq.causes()` and `rdq.failures` have it uncut. Where that would make two errors look the same,
   the words in which they differ follow, with `#` for ids.
 - `exact`: false if `failing` and `lanes` are estimated from the sample of `rdq.retry_groups`. `dead` is always exact.
 
@@ -435,7 +445,8 @@ end
 $$;
 
 create or replace view rdq.failures with (security_barrier) as
-select f.task_id, q.queue, f.cause, f.fingerprint, f.status, f.handler, f.lane, f.error_type, f.message, f.failed_at,
+select f.task_id, q.queue, f.cause, f.fingerprint, f.status, f.handler, f.lane, f.error_type,
+  rdq._shown_message(f.message, q.queue, (select rdq._whole_in())) as message, f.failed_at,
   f.error_class, f.code_version, f.dead_reason, f.next_attempt_at, f.redrive_id
 from rdq.queue q
 -- The subqueries that call _cause_names() depend only on the queue, so each runs at most once for a queue, and only if

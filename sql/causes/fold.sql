@@ -22,7 +22,8 @@
 -- time.
 
 -- Returns the cause of each of the distinct fingerprints of one queue. task_ids has, for each, a dead or retrying task whose last
--- failure has it. A fingerprint that is not folded is its own cause, and has no pattern.
+-- failure has it. A fingerprint that is not folded is its own cause, and has no pattern. A pattern is made of whole
+-- messages; whoever may not see those gets _redacted_pattern().
 create or replace function rdq._fold(fingerprints text[], task_ids uuid[])
 returns table (fingerprint text, cause text, pattern text)
 language plpgsql stable
@@ -82,16 +83,16 @@ begin
   loop
     folded := folded || array(
       select jsonb_build_object(
-        'members', c.members, 'pattern', rdq._pattern(p.form), 'cause', rdq._folded_name(family.handler, family.error_type, c.form, family.frames)
+        'members', c.members, 'pattern', rdq._shared_pattern(c.messages),
+        'cause', rdq._folded_name(family.handler, family.error_type, c.form, family.frames)
       )
       from (
-        select m.form collate "C", array_agg(m.fingerprint) as members, (array_agg(m.message order by m.fingerprint collate "C"))[:50] as messages
+        select m.form collate "C", array_agg(m.fingerprint) as members,
+          array_agg(m.message order by m.fingerprint collate "C") as messages
         from unnest(family.members, family.messages, rdq._forms(family.wordings)) m (fingerprint, message, form)
         group by 1
         having count(*) >= 5
       ) c
-      cross join lateral (select rdq._frequent_words(c.messages, null, cardinality(c.messages)) offset 0) w (shared)
-      cross join lateral rdq._message_pattern(c.messages[1], w.shared) p
     );
   end loop;
   select jsonb_object_agg(m.member, c.cause - 'members') into causes
@@ -99,6 +100,41 @@ begin
   cross join jsonb_array_elements_text(c.cause -> 'members') m (member);
   return query
   select f.member, coalesce(causes -> f.member ->> 'cause', f.member), causes -> f.member ->> 'pattern' from unnest(fingerprints) f (member);
+end
+$$;
+
+-- Returns how many members of a folded cause its pattern is made of.
+create or replace function rdq._pattern_members() returns integer
+language sql immutable
+return 50;
+
+-- Returns the first of these messages, with <*> for the words that not all of them have.
+create or replace function rdq._shared_pattern(messages text[]) returns text
+language plpgsql immutable
+as $$
+declare
+  compared constant text[] := messages[:rdq._pattern_members()];
+  shared constant jsonb := rdq._frequent_words(compared, null, cardinality(compared));
+begin
+  return (select rdq._pattern(p.form) from rdq._message_pattern(compared[1], shared) p);
+end
+$$;
+
+-- Returns the pattern of a folded cause from redacted messages. task_ids has a task of each member. To redact the whole
+-- pattern is not enough: a <*> may have replaced the quotation mark or the line break by which data is known.
+create or replace function rdq._redacted_pattern(task_ids uuid[]) returns text
+language plpgsql stable
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  message_length constant integer := 200;
+begin
+  return rdq._shared_pattern(array(
+    select rdq._redacted_message(left(a.message, message_length))
+    from unnest(task_ids[:rdq._pattern_members()]) t (id)
+    cross join lateral rdq._defining_failure(t.id) a
+  ));
 end
 $$;
 

@@ -35,6 +35,7 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
+  whole_in constant jsonb := rdq._whole_in();
   listed bigint;
 begin
   perform rdq._check_count('max_rows', max_rows);
@@ -48,7 +49,8 @@ begin
     select
       r.fingerprint, min(r.handler) as handler, min(r.error_type) as error_type, round(sum(r.weight))::bigint as size,
       bool_or(r.is_sample) as estimated, array_agg(distinct r.queue) as queues, min(r.first_failed_at) as first_at,
-      max(r.failed_at) as last_at, min(r.due_at) as next_at, array_agg(r.task_id) as ids, array_agg(r.message) as texts,
+      max(r.failed_at) as last_at, min(r.due_at) as next_at, array_agg(r.task_id) as ids,
+      array_agg(rdq._shown_message(r.message, r.queue, whole_in)) as texts,
       array_agg(r.lane) as names, array_agg(r.held_by) as holds, array_agg(r.weight) as weights
     from (select r.* from rdq._retrying(rdq._retry_filter(filter)) r order by r.failed_at desc, r.task_id desc) r
     group by r.fingerprint
@@ -117,12 +119,14 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
   last_row constant record := rdq._page_end(after collate "C");
+  whole_in constant jsonb := rdq._whole_in();
   listed bigint;
 begin
   perform rdq._check_count('max_rows', max_rows);
   return query
   select
-    r.task_id, r.queue, r.handler, r.lane, r.fingerprint, r.error_class, r.error_type, r.message, r.failed_at,
+    r.task_id, r.queue, r.handler, r.lane, r.fingerprint, r.error_class, r.error_type,
+    rdq._shown_message(r.message, r.queue, whole_in), r.failed_at,
     b.spent, b.attempt_limit, b.limit_reason, r.due_at, r.held_by, r.is_sample, rdq._page(r.due_at, r.task_id)
   from (
     select r.*
@@ -242,7 +246,7 @@ $$;
 
 -- Returns the retrying tasks that match a filter, in the queues that the caller may see: all of them, or a stratified
 -- sample of about 1,000. weight is how many tasks a row stands for. is_sample says that tasks which may have the same
--- cause were left out.
+-- cause were left out. message is not redacted yet.
 create or replace function rdq._retrying(filter jsonb)
 returns table (
   task_id uuid,

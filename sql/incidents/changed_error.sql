@@ -4,7 +4,8 @@
 -- The error is read from rdq.attempt each time, so a purge or an erasure leaves no copy of it.
 
 -- Returns "type: message" of the attempt `latest`, if that is an extra attempt of recovery and has failed of another
--- cause than the incident's. Otherwise returns null. `latest` comes from _latest_try() or _latest_failure().
+-- cause than the incident's. Otherwise returns null. `latest` comes from _latest_try() or _latest_failure(). The
+-- message is as the caller may see it, so the result must not be stored.
 create or replace function rdq._changed_error(incident rdq.incident_record, latest rdq.attempt) returns text
 language plpgsql stable
 as $$
@@ -19,7 +20,7 @@ begin
   then
     return null;
   end if;
-  line := rdq._one_line(latest.message);
+  line := rdq._one_line(rdq._shown_message(latest.message, incident.queue));
   return case when rdq._cause_of(incident.handler, latest, null) <> incident.fingerprint then concat_ws(
     ': ', rdq._one_line(coalesce(latest.error_type, latest.outcome)),
     nullif(line, '') || case when length(line) = one_line_length then '...' else '' end

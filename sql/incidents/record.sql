@@ -201,9 +201,20 @@ begin
     from (select array_agg(k.fingerprint), array_agg(k.task_id) from known k) k (prints, ids), rdq._fold_each(k.prints, k.ids) f
     where f.pattern is not null
   ),
+  -- Anybody may read the events that quote a pattern. It is computed only if an incident is renamed.
+  pattern as materialized (
+    select k.cause, rdq._redacted_pattern(array_agg(k.task_id order by k.fingerprint)) as message
+    from (
+      select distinct on (k.fingerprint) k.*, f.causes -> k.fingerprint ->> 'cause' as cause from known k, folded f
+      where f.causes ? k.fingerprint
+      order by k.fingerprint, k.task_id
+    ) k
+    group by k.cause
+  ),
   renamed as (
     update rdq.incident_record i
-    set cause = f.causes -> i.fingerprint ->> 'cause', message = left(f.causes -> i.fingerprint ->> 'pattern', 200)
+    set cause = f.causes -> i.fingerprint ->> 'cause',
+      message = (select left(p.message, 200) from pattern p where p.cause = f.causes -> i.fingerprint ->> 'cause')
     from folded f
     where i.incident_id = any (array(select k.incident_id from known k)) and i.cause <> f.causes -> i.fingerprint ->> 'cause'
     returning i.incident_id, i.cause

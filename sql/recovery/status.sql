@@ -183,7 +183,7 @@ begin
     -- Looks for a probe that the intake has released instead of sending. A probe's due_at is set to the time at which
     -- it was chosen, so it is among the due tasks with the latest due_at.
     (
-      select '; the last was not sent: ' || rdq._one_line(a.message)
+      select '; the last was not sent: ' || rdq._one_line(rdq._shown_message(a.message, incident.queue))
       from (
         select m.task_id from rdq.recovery_task m
         where m.incident_id = incident.incident_id and m.due_at <= (select clock_timestamp()) order by m.due_at desc limit 20

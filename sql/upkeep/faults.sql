@@ -104,7 +104,10 @@ language sql stable
 as $$
   select distinct
     'warning', coalesce(r.verb || ' ' || r.run_id, q.queue, 'upkeep'),
-    format('upkeep fails in %s: %s%s', f.part, rdq._one_line(f.message), ' (' || nullif(f.code, '01000') || ')'),
+    format('upkeep fails in %s: %s%s', f.part, rdq._one_line(case
+      when f.may_log then f.message
+      else rdq._shown_message(f.message, coalesce(q.queue, r.filter ->> 'queue'), rdq._whole_in())
+    end), ' (' || nullif(f.code, '01000') || ')'),
     'select problems from rdq.tick();  -- is null within five minutes after you remove the cause, such as a foreign key'
   from rdq.upkeep_fault f
   left join rdq.queue q on q.queue = f.subject

@@ -470,7 +470,8 @@ as $$
     'error', s.queue,
     case when t.is_gone
       then format('%s names queue "%s", which does not exist', s.setting, t.name)
-      else format('%s cannot submit to queue "%s"%s', s.setting, t.name, ' (' || rdq._one_line(s.problem) || ')')
+      else format('%s cannot submit to queue "%s"%s', s.setting, t.name,
+        ' (' || rdq._one_line(rdq._shown_message(s.problem, s.queue)) || ')')
     end || coalesce('; ' || rdq._with_noun(nullif(w.events, 0), 'event is', 'events are') || ' kept until that is fixed', ''),
     case when t.is_gone
       then format('select rdq.create_queue(%L);  -- or discard the events: select rdq.alter_queue(%L, ''{"%s": null}'');', t.name, s.queue, s.setting)

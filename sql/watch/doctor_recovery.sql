@@ -21,7 +21,7 @@ begin
     case when w.needs_person then 'warning' else 'info' end, q.queue::text,
     format('tasks of handler %s have not recovered from %s; %s',
       (r.incident).handler, coalesce(rdq._one_line((r.incident).error_type), 'an error'), e.clause),
-    format('select * from rdq.history(%L);  -- has the whole error', (r.latest).task_id)
+    format('select * from rdq.history(%L);  -- has more of the error', (r.latest).task_id)
   from rdq.recovery_queue q
   cross join lateral (
     select i as incident, rdq._latest_failure(i.incident_id) as latest

@@ -15,7 +15,8 @@ as $$
   select
     'warning', n.queue,
     format('tasks of handler %s are handed back again and again, the last time %s ago: %s', n.handler,
-      rdq._in_words(statement_timestamp() - max(n.finished_at)), rdq._one_line((array_agg(n.message order by n.finished_at desc))[1])),
+      rdq._in_words(statement_timestamp() - max(n.finished_at)),
+      rdq._one_line(rdq._shown_message((array_agg(n.message order by n.finished_at desc))[1], n.queue))),
     'select * from rdq.runners where alive;  -- start a runner that has the handler, or may call its endpoint (--allow-destination); '
       'for a handler in SQL, correct its function; after a shutdown, raise --grace; or redrive the tasks with to_handler once they are dead'
   from (

@@ -131,7 +131,10 @@ begin
   cross join lateral (
     select
       array_agg(distinct rdq._cause_of(s.handler, a, null)) as prints,
-      min(concat_ws(': ', coalesce(a.error_type, nullif(a.outcome, 'FAILED')), left(a.message, 200))) filter (where f.place = 1) as error
+      min(concat_ws(
+        ': ', coalesce(a.error_type, nullif(a.outcome, 'FAILED')),
+        rdq._shown_message(left(a.message, 200), _failing_runners.queue)
+      )) filter (where f.place = 1) as error
     from unnest(s.ids, s.numbers) with ordinality f (task_id, attempt_no, place)
     join rdq.attempt a on (a.task_id, a.attempt_no) = (f.task_id, f.attempt_no)
   ) e

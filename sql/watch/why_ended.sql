@@ -37,7 +37,7 @@ declare
   end;
   death jsonb := jsonb_build_object(
     'dead_reason', letter.reason, 'dead_at', letter.dead_at, 'fingerprint', letter.fingerprint,
-    'error', rdq._error_line(letter.error_type, letter.message),
+    'error', rdq._error_line(letter.error_type, rdq._shown_message(letter.message, task.queue)),
     'snoozed', nullif(rdq._died_of_snoozing(letter.error_class, letter.error_type), false),
     'is_late',
     nullif(rdq._died_of_snoozing(letter.error_class, letter.error_type) and letter.reason = 'DEADLINE', false),

@@ -67,7 +67,7 @@ as $$
 begin
   return (
     select jsonb_build_object(
-      'reason', rdq._one_line(s.message), 'count', rdq._snoozes_in(s.detail),
+      'reason', rdq._one_line(rdq._shown_message(s.message, d.queue)), 'count', rdq._snoozes_in(s.detail),
       'left', rdq._max_snoozes() - rdq._counted_snoozes(s.detail), 'give_up_at', nullif(d.give_up_at, 'infinity')
     )
     from rdq.due d, rdq._final_snooze(d.task_id, d.life) s

@@ -87,7 +87,8 @@ begin
 
   latest := case when latest.queue = task.queue then latest else own.failure end;
   return query
-  select 'denied', null, not_before, jsonb_build_object('error', rdq._error_line(latest.error_type, latest.message))
+  select 'denied', null, not_before,
+    jsonb_build_object('error', rdq._error_line(latest.error_type, rdq._shown_message(latest.message, task.queue)))
   where rdq._blames_credentials(latest) and (own.letter).reason is distinct from 'CANCELLED'
     and not rdq._died_of_snoozing((own.letter).error_class, (own.letter).error_type)
     -- In the states PROVEN and SENDING a probe has succeeded since, so the denial is over.

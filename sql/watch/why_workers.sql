@@ -135,8 +135,8 @@ begin
     when exists (select from rdq._unroutable u where u.task_id = task.id) then 'unroutable'
   end;
   facts := jsonb_build_object(
-    'release_reason', rdq._one_line(attempt.message), 'released_at', attempt.finished_at, 'runner', attempt.runner,
-    'releases', releases
+    'release_reason', rdq._one_line(rdq._shown_message(attempt.message, task.queue)),
+    'released_at', attempt.finished_at, 'runner', attempt.runner, 'releases', releases
   );
   return next;
 end

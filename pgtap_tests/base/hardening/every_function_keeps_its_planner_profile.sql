@@ -17,7 +17,7 @@ from (
       _has_doubted_checkpoint _has_pending _has_policies _insert_new _is_out_of_order _join_or_take
       _move_to_front _progress_mark _replace_cancelled_calls _retry_fingerprint _schedule _spared_redrives _stack
       _stand_in_for _status_for_worker _store_stack _task_policy _withdrawn_at _written_in_future _scheduled_by
-      _ends_with_other_handler
+      _ends_with_other_handler _redacted_pattern
     '),
     ('probe', '
       cause_advice cause_notes cause_standing code_versions correct_times envelope group_warnings
