@@ -45,7 +45,8 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
       kept. A task that waits for a retry is ``READY``, and a dead letter ``FAILED``. ``attempts``
       counts snoozes and releases too, but ``errors`` does not. A crash, a cancel, or another death
       without an exception appears there as a ``RuntimeError``. ``args`` and ``kwargs`` are redacted
-      like the payload, and empty if they no longer fit the function.
+      like the payload, and empty if they no longer fit the function. Where a queue has ``redact``,
+      only its admins get whole tracebacks.
     - **A return value** other than None is saved before the success is reported, with one more
       commit. It is kept as ``jsonb``, so the keys of a dict come back as text and in another order,
       and a float from 1e16 on as an int. ``task_finished`` has the value as it was returned.

@@ -129,9 +129,20 @@ def death_error(dead_reason: str) -> Any:
     return task_error(None, f"the task is a dead letter, with the reason {dead_reason}")
 
 
+def _traceback(attempt: dict[str, Any]) -> str | None:
+    """Return the stack. A redacted one has only frames, so it gets the error as its last line."""
+    stack: str | None = attempt["stack"]
+    match attempt["detail"]:
+        case {"rdq_redacted": True} if stack:
+            return f"{stack}\n{attempt['error_type']}: {attempt['message']}"
+    return stack
+
+
 def _errors(attempts: list[dict[str, Any]], dead_reason: str | None) -> list[Any]:
     failures = [each for each in attempts if each["outcome"] in _FAILURES]
-    errors = [task_error(each["error_type"], each["message"], each["stack"]) for each in failures]
+    errors = [
+        task_error(each["error_type"], each["message"], _traceback(each)) for each in failures
+    ]
     # Callers take errors[-1] for the reason why a task has FAILED.
     has_just_failed = failures and failures[-1] is attempts[-1]
     if dead_reason and (dead_reason == "CANCELLED" or not has_just_failed):

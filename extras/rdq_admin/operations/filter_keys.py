@@ -56,7 +56,8 @@ FILTERS: Final = (
     FilterKey(
         "message",
         "text",
-        "Text within the first 200 characters of the last error's message; case-sensitive.",
+        "Text within the first 200 characters of the last error's message, as you see it;"
+        " case-sensitive.",
         is_pattern=True,
         label="Part of the message",
         placeholder="410 Gone",

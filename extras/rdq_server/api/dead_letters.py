@@ -45,7 +45,7 @@ class CauseRow(causes.CauseRow):
 
 
 class MessageCount(Struct):
-    """A frequent message. Words that vary are `<*>`; `example` is one whole message."""
+    """A frequent message. Words that vary are `<*>`; `example` is one as you may see it."""
 
     message: str | None
     count: int

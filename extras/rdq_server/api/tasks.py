@@ -30,7 +30,12 @@ BYTES: Final = "application/octet-stream"
 
 
 class Attempt(Struct):
-    """A row of `rdq.history`."""
+    """A row of `rdq.history`.
+
+    Unless you may read the queue's whole payloads, the error is redacted, and `detail` has
+    `"rdq_redacted": true`. Then `message` has no values, `detail` only rdq's own keys, and `stack`
+    only its frames, or for a viewer nothing.
+    """
 
     attempt_no: int
     life: int

@@ -12,7 +12,7 @@ from starlette.responses import Response
 
 from rdq_admin.operations import filter_keys, limits, recovery, runs, statements
 from rdq_admin.operations.show_sql import pasteable
-from rdq_admin.operations.wording import brokers, stacks
+from rdq_admin.operations.wording import brokers, redaction, stacks
 from rdq_admin.operations.wording import runs as run_wording
 from rdq_admin.operations.wording.answers import answer, blame, error_title, extra_attempt
 from rdq_admin.operations.wording.excerpts import excerpts, with_ellipsis
@@ -70,6 +70,7 @@ TEMPLATES.globals.update(
     limits=limits,
     obstacles=OBSTACLES,
     stacks=stacks,
+    redaction=redaction,
     answer=answer,
     blame=blame,
     extra_attempt=extra_attempt,

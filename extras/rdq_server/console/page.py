@@ -74,6 +74,7 @@ class Page:
         self.now, self.read_only = datetime.now(UTC), False
         self.ran: list[Statement] = []
         self.warnings: set[str] = set()
+        self.has_redacted_errors = False
 
     async def begin(self) -> None:
         """Ask the database for its time and for the visitor's rights."""
@@ -83,6 +84,11 @@ class Page:
         self.now, self.read_only, self.ran = clock["now"], identity["read_only"], []
         self.access = {row["capability"]: row["queues"] for row in access}
         self.require("viewer")
+
+    async def ask_about_errors(self, queue: str | None) -> None:
+        """Find out for `ui.withheld` whether errors are redacted in a queue, or else in any."""
+        [[row]] = await self._run(statements.call("errors_are_redacted", queue=queue))
+        self.has_redacted_errors = row["errors_are_redacted"]
 
     def may(self, capability: str, *queues: str | None) -> bool:
         """Whether to offer something, in one of these queues or in any. The database decides."""

@@ -18,7 +18,7 @@ _PAYLOADS: Final = (
     " where task_id = any (%(task_ids)s)"
 )
 _LAST_ATTEMPT: Final = (
-    "select t.task_id, h.stack, h.detail, rdq.cause_kind(t.task_id) as kind"
+    "select t.task_id, h.outcome, h.stack, h.detail, rdq.cause_kind(t.task_id) as kind"
     " from rdq.tasks t, rdq.history(t.task_id, 1) h where t.task_id = %(task_id)s"
 )
 

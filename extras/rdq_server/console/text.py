@@ -1,5 +1,6 @@
 """How values become text. Whatever a template prints passes through `safe`, and is then escaped."""
 
+import json
 import re
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
@@ -129,6 +130,8 @@ def setting(value: object) -> str:
             return next(whole, f"{number(seconds)} s")
         case msgspec.Raw():
             return "" if bytes(value) in (b"{}", b"[]") else bytes(value).decode()
+        case dict():
+            return json.dumps(value, ensure_ascii=False)
         case list():
             return ", ".join(map(setting, value))
         case bool() | float():

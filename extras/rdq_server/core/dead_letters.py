@@ -12,7 +12,10 @@ from rdq_server.core.shapes import Input, Listing, MaxRows, Text, Time
 
 
 class DeadLetter(Struct):
-    """A row of `rdq.dead_letters`."""
+    """A row of `rdq.dead_letters`.
+
+    `message` has no values, unless you may read the queue's whole payloads.
+    """
 
     task_id: UUID
     queue: str

@@ -25,7 +25,8 @@ class Task(Struct):
 
     A task with `sent_at` is back at its broker, at `destination`, and waits for its window. Ignore
     its `lease_expires_at`. A success is `presumed` if the message did not come back. While
-    a worker runs it, `claimed_at` and `attempt_age`, in seconds, say for how long.
+    a worker runs it, `claimed_at` and `attempt_age`, in seconds, say for how long. `last_message`
+    has no values, unless you may read the queue's whole payloads.
     """
 
     task_id: UUID

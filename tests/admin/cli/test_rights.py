@@ -14,7 +14,8 @@ from tests.conftest import Connection
 from tests.sql.races.roles import Roles
 from tests.support.terminal import Terminal
 
-SUBMIT = """select rdq.submit('q', 'h', '{"pin": "secret"}', error => '{"class": "PERMANENT"}')"""
+SUBMIT = """select rdq.submit('q', 'h', '{"pin": "secret"}',
+    error => '{"class": "PERMANENT", "message": "no pin \\"secret\\""}')"""
 
 
 @pytest.fixture
@@ -52,6 +53,27 @@ def test_a_viewer_is_told_what_it_lacks(rdq: Rdq, letter: UUID, dsns: dict[str, 
         assert "inspector" in said
         assert "secret" not in said
     assert "'admin'" in rdq("token", "list", "--dsn", dsns["viewer"], exits=1).output
+
+
+def test_people_are_told_once_what_is_withheld_of_errors_and_programs_are_not(
+    rdq: Rdq, db: Connection, letter: UUID, dsns: dict[str, str]
+) -> None:
+    lists = ["causes", "dlq list", "dlq groups", "task list q DEAD"]
+    sought = ["task search secret", "dlq list --message secret"]
+    of_task = [f"{words} {letter}" for words in ("dlq show", "dlq history --wide", "task show")]
+    for words in (*lists, *sought, *of_task):
+        viewed = rdq(*words.split(), "--dsn", dsns["viewer"])
+        assert viewed.stderr.count("Errors may quote payloads") == 1, words
+        assert ("matches only what you see" in viewed.stderr) == (words in sought)
+        assert ("so stacks, services' answers" in viewed.stderr) == (words in of_task)
+        assert "withheld" not in viewed.stdout
+        assert "rdq_redacted" not in viewed.stdout
+        assert "may quote" not in rdq(*words.split(), "--json", "--dsn", dsns["viewer"]).output
+        assert "withheld" not in rdq(*words.split()).output
+    preview = ("dlq", "redrive", "--queue", "q", "--dry-run", "--dsn", dsns["operator"])
+    assert "values in messages are withheld" in rdq(*preview, exits=3).stderr
+    db.execute("""select rdq.alter_queue('q', '{"redact": []}')""")
+    assert "withheld" not in rdq(*preview, exits=3).output
 
 
 def test_a_redacted_payload_is_patched_and_never_written_back(

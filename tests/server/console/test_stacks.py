@@ -15,6 +15,7 @@ Traceback (most recent call last):
     raise HTTPStatusError(message, request=request, response=self)
 httpx.HTTPStatusError: Client error '410 Gone'
 """
+PYTHON_FRAMES = "\n".join(PYTHON.splitlines()[number] for number in (1, 2, 3, 4, 6, 7))
 GROUP = """\
   + Exception Group Traceback (most recent call last):
   |   File "/srv/rdq_runner/tasks/attempts.py", line 52, in attempt
@@ -52,9 +53,15 @@ main.push({0x4b8f60, 0x3})
         (NODE, set(), [2], 2),
         (JAVA, set(), [1], 1),
         (GO, set(), [3, 4], 1),
+        (PYTHON_FRAMES, {0, 1}, [2, 3], 1),
+        ("\n".join(PYTHON.splitlines()[1:3]), {0, 1}, [], 0),
+        ("\n".join(GO.splitlines()[2::2]), set(), [1], 1),
         ("no stack\n\nat all", set(), [], 0),
     ],
-    ids=["Python", "group", "Node.js", "Java", "Go", "text"],
+    ids=[
+        *("Python", "group", "Node.js", "Java", "Go"),
+        *("redacted Python", "redacted runner", "redacted Go", "text"),
+    ],
 )
 def test_only_the_runners_frames_are_dropped_and_the_applications_are_marked(
     stack: str, dropped: set[int], marked: list[int], of_libraries: int

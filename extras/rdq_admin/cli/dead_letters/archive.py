@@ -11,6 +11,7 @@ from rdq_admin.cli.flags import archive_options
 from rdq_admin.cli.help_sections import OF_RUNS
 from rdq_admin.cli.options import after_option, limit_option, optional_task_id
 from rdq_admin.cli.output.results import Output
+from rdq_admin.cli.redaction import mention_redaction
 from rdq_admin.cli.runs.act import act
 from rdq_admin.cli.runs.previews import show_contents
 from rdq_admin.cli.runs.request import Request, request_options
@@ -102,6 +103,7 @@ def archived(
         output.table(rows, _GROUP_COLUMNS, session.now)
         if output.is_table:
             show_contents(output, rows, err=True)
+    mention_redaction(session, output, filters, rows)
 
 
 def _move(

@@ -21,6 +21,7 @@ from rdq_admin.cli.operate import checkpoints
 from rdq_admin.cli.options import after_option, limit_option
 from rdq_admin.cli.output.json_text import Verbatim
 from rdq_admin.cli.output.results import Output
+from rdq_admin.cli.redaction import mention_redacted_attempts, mention_redaction
 from rdq_admin.cli.runs.previews import show_contents
 from rdq_admin.cli.session import CommandSession, Row
 from rdq_admin.cli.sources import mention_way_back
@@ -28,7 +29,7 @@ from rdq_admin.cli.typed import Word, duration
 from rdq_admin.operations import queries
 from rdq_admin.operations.parsing.payloads import unframed
 from rdq_admin.operations.statements import Arguments, filtered
-from rdq_admin.operations.wording import origins, snoozes, stacks
+from rdq_admin.operations.wording import origins, redaction, snoozes, stacks
 from rdq_admin.operations.wording.answers import blame, exchange_fields, extra_attempt, is_resent
 from rdq_runner.text.terminal import visible
 
@@ -110,6 +111,7 @@ def _list(
         rows = list(rows)
     output.table(rows, LIST_COLUMNS, session.now)
     if isinstance(rows, list):
+        mention_redaction(session, output, filters, rows)
         output.offer_more(rows, limit)
         if not after:
             _explain_none(session, output, filters, rows)
@@ -150,6 +152,7 @@ def _groups(
             show_contents(output, rows, err=True)
             fingerprints = (row["fingerprint"] for row in rows)
             mention_failing_runners(session, output, filters.get("queue"), fingerprints)
+        mention_redaction(session, output, filters, rows)
         output.offer_more(rows, limit)
         if not after:
             _explain_none(session, output, filters, rows)
@@ -164,6 +167,7 @@ def _groups(
     output.table(rows, [key, *(name for name in TOTAL_COLUMNS if name != f"{key}s")], session.now)
     if output.node:
         output.offer_more(rows, limit)
+    mention_redaction(session, output, filters, ())
     _explain_none(session, output, filters, rows)
 
 
@@ -196,6 +200,7 @@ def _timeline(
     rows = session.rows(filtered("dlq_timeline", filters, bucket=bucket, max_rows=limit))
     output.table(rows, TIMELINE_COLUMNS, session.now)
     say_if_cut(rows)
+    mention_redaction(session, output, filters, ())
     _explain_none(session, output, filters, rows)
 
 
@@ -219,7 +224,9 @@ def _show(session: CommandSession, output: Output, task_id: UUID, payload: bool)
         if pairs := origins.described(session.call("origin_of", task_id=task_id)):
             envelope["at_broker"] = "\n".join(visible(f"{name}: {value}") for name, value in pairs)
         envelope |= checkpoints.described(session, output, task_id)
-        _describe(envelope, last_attempts(session, task_id), output, session.now)
+        attempts = last_attempts(session, task_id)
+        _describe(envelope, attempts, output, session.now)
+        mention_redacted_attempts(attempts)
         why.mention(session, task_id)
         mention_way_back(session, task_id)
     else:
@@ -240,11 +247,13 @@ def _history(session: CommandSession, output: Output, task_id: UUID) -> None:
     Example:
       rdq-runner dlq history 01980000-0000-7000-8000-000000000000
     """
-    rows = session.query("history", task_id=task_id)
+    rows = attempts = session.query("history", task_id=task_id)
     if output.is_table:
         rows = [*map(snoozes.named, rows)] if output.wide else snoozes.folded(rows)
         for row in rows:
-            row["message"] = blame(row["detail"]) or row["message"] or _presumption(row)
+            row["detail"] = redaction.unmarked(row["detail"])
+            blamed = blame(row["outcome"], row["detail"])
+            row["message"] = blamed or row["message"] or _presumption(row)
             if is_resent(row["detail"]):
                 row["message"] = f"(sent twice) {row['message'] or ''}".rstrip()
             if extra := extra_attempt(row["detail"]):
@@ -253,6 +262,8 @@ def _history(session: CommandSession, output: Output, task_id: UUID) -> None:
                 since = f"{row['times']} times, from attempt {row['first_no']}"
                 row["message"] = f"({since}) {row['message'] or ''}"
     output.table(rows, HISTORY_COLUMNS, session.now)
+    if output.is_table:
+        mention_redacted_attempts(attempts)
 
 
 def say_if_cut(rows: list[Row]) -> None:
@@ -344,12 +355,14 @@ def _describe(envelope: Row, attempts: list[Row], output: Output, now: datetime)
         shown.pop(name, None)
     shown["message"] = shown["message"] or _presumption(last)
     shown |= exchange_fields(last.get("detail"))
-    if why := blame(last.get("detail")):
+    if why := blame(last.get("outcome"), last.get("detail")):
         shown["blame"] = why
     if not died_waiting and (extra := extra_attempt(last.get("detail"))):
         shown["last_attempt"] = extra
         if dead := envelope["dead"]:
             shown["died_of"] = ": ".join(filter(None, [dead["error_type"], dead["message"]]))
+    if "withheld" in shown:  # errors are shown in part, and a line of its own says so
+        shown["withheld"] = [key for key in shown["withheld"] if key != "errors"]
     shown["attempts"] = attempts[-1]["attempt_no"] if attempts else 0
     shown["payload"] = readable(payload_of(envelope)) if "payload" in envelope else _HIDDEN
     shown |= {n: datetime.fromisoformat(v) for n, v in shown.items() if v and n.endswith("_at")}

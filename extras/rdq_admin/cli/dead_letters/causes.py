@@ -14,6 +14,7 @@ from rdq_admin.cli.failing_runners import mention_failing_runners
 from rdq_admin.cli.flags import filter_options, trend_options
 from rdq_admin.cli.options import after_option, limit_option, reason_option
 from rdq_admin.cli.output.results import Output, say, wrapped
+from rdq_admin.cli.redaction import mention_redaction
 from rdq_admin.cli.session import CommandSession, Row
 from rdq_admin.cli.typed import Word, duration, past
 from rdq_admin.operations import recovery
@@ -73,6 +74,7 @@ def causes(
         say("a cause with <*> folds several fingerprints; select it with --queue and --cause")
     if is_marked:
         click.echo("~ estimated from a sample, which may miss a rare cause", err=True)
+    mention_redaction(session, output, which, rows)
     if output.is_table and rows:
         _explain(session, output, rows, filter_.get("lane"))
     fingerprints = (each for row in rows for each in row["fingerprints"])
@@ -168,6 +170,7 @@ def standing(session: CommandSession, output: Output, filter_: Arguments, limit:
     """
     rows = session.rows(recovery.standing(session.resolved(filter_), limit))
     output.table(rows, _STANDING_COLUMNS, session.now)
+    mention_redaction(session, output, filter_, rows)
     output.offer_higher_limit(rows, limit)
 
 

@@ -10,6 +10,7 @@ from rdq_admin.cli.command import command
 from rdq_admin.cli.flags import flag, given_as
 from rdq_admin.cli.options import limit_option, reason_option
 from rdq_admin.cli.output.results import Output
+from rdq_admin.cli.redaction import mention_redaction
 from rdq_admin.cli.session import CommandSession, Row
 from rdq_admin.operations import queries, recovery
 from rdq_admin.operations.statements import Arguments
@@ -47,6 +48,7 @@ def _list(session: CommandSession, output: Output, filter_: Arguments, limit: in
     rows = session.rows(recovery.listed(filter_, limit))
     sources = session.rows(queries.sources()) if output.is_table else []
     output.table(*table(rows, output, sources), session.now)
+    mention_redaction(session, output, filter_, rows)
     output.offer_higher_limit(rows, limit)
 
 

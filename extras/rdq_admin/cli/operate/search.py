@@ -17,6 +17,7 @@ from rdq_admin.cli.options import limit_option
 from rdq_admin.cli.output.progress import Progress
 from rdq_admin.cli.output.results import Output, counted, say
 from rdq_admin.cli.output.tables import console, is_screen
+from rdq_admin.cli.redaction import is_news, say_redacted
 from rdq_admin.cli.session import CommandSession, Row
 from rdq_admin.operations.statements import query
 from rdq_runner.text.terminal import visible
@@ -123,6 +124,7 @@ def search(
 
     # Ctrl-C can leave the connection in any state, so nothing is asked after it.
     found, ended, now = Search(), None, session.now
+    is_redacted = is_news(session, output, queue)
     try:
         found.read(page, limit, after)
     except KeyboardInterrupt:
@@ -157,6 +159,8 @@ def search(
         output.record({"hits": hits, **found.total}, now)
     for gap in found.gaps():
         say(gap, output.node)
+    if is_redacted:
+        say_redacted(is_sought=True)
     if status:
         say(f"only {status} tasks were read; to read all, leave out --status", output.node)
     if after:

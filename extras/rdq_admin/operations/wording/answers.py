@@ -4,9 +4,10 @@ import re
 from typing import Final
 
 # The type is the same for all statuses. The messages of httpx, urllib, requests and aiohttp begin
-# "Client error '422", "HTTP Error 422", "422 Client Error" and "422, message".
+# "Client error '422", "HTTP Error 422", "422 Client Error" and "422, message". A redacted message
+# has its codes at the end: "<id> Client Error (422)".
 _HTTP_ERRORS: Final = (".HTTPStatusError", ".HTTPError", ".ClientResponseError")
-_STATUS: Final = re.compile(r"[A-Za-z ']{0,20}([345][0-9][0-9])\b")
+_STATUS: Final = re.compile(r"(?:[A-Za-z ']{0,20}|[^0-9]* \((?=[^()]*\)$))([345][0-9][0-9])\b")
 
 
 def error_title(error_type: str | None, message: str | None) -> str:
@@ -23,12 +24,12 @@ def answer(detail: object) -> str | None:
     return None
 
 
-def blame(detail: object) -> str | None:
+def blame(outcome: object, detail: object) -> str | None:
     """Return why rdq takes a task for the culprit of a crash, or for a suspect, if it does."""
-    match detail:
-        case {"lease_expired_at": _, "culprit": str(why)}:
+    match outcome, detail:
+        case "LEASE_EXPIRED", {"culprit": str(why)}:
             return f"It crashes its worker. {why}"
-        case {"lease_expired_at": _, "suspect": str(why)}:
+        case "LEASE_EXPIRED", {"suspect": str(why)}:
             return why
     return None
 

@@ -5,14 +5,15 @@ from collections.abc import Iterator
 from itertools import groupby, islice
 from typing import Final, Literal, NamedTuple
 
+# A redacted stack has only frames: no heading, no name of a Go function, and no last line break.
 _RUNNER: Final = re.compile(
-    r'(?<=last\):\n)(?:([ |]+)File ".*[/\\]rdq_(?:runner|admin)[/\\].*\n(?:\1  .*\n)*)+'
+    r'(?:^|(?<=last\):\n))(?:([ |]+)File ".*[/\\]rdq_(?:runner|admin)[/\\].*\n?(?:\1  .*\n?)*)+'
 )
 # A frame with the lines that belong to it, or any other line. The group says where the frame is.
 _PIECE: Final = re.compile(
     r'((?P<margin>[ |]*)File ".*)\n?(?:(?P=margin)  .*\n?)*'  # Python
     r"|([ \t]+at .*)\n?"  # Node.js and Java
-    r"|\S.*\n(\t.*\.(?:go|s):\d+.*)\n?"  # Go
+    r"|(?:\S.*\n)?(\t.*\.(?:go|s):\d+.*)\n?"  # Go
     r"|.*\n|.+"
 )
 _FRAME: Final = re.compile(r'[ |]*File "[^"]*|\tat [^(]*|  +at .*|\t/.*\.go:.*')

@@ -13,6 +13,7 @@ async def browse(page: Page) -> View:
     async def later() -> dict[str, Any]:
         groups, at, _ = await page.counted(filtered("archived_groups", filters, max_rows=26))
         letters = await page.listed("archived_letters", filters)
+        await page.ask_about_errors(filters.get("queue"))
         return {"groups": groups[:25], "cut": groups[25:], "counted_at": at, **letters}
 
     return View("archive.html", "Archive", later=later)

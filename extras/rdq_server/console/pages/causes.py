@@ -32,6 +32,7 @@ async def causes(page: Page) -> View:
         counted = await page.counted(
             filtered("causes", filters, max_rows=PAGE + 1, after=page.get("after"))
         )
+        await page.ask_about_errors(filters.get("queue"))
         return {
             "causes": await described(page, await advised(page, counted.rows[:PAGE]), span),
             "counted_at": counted.at,
@@ -106,6 +107,7 @@ async def cause(page: Page) -> View | Response:
         counted = await page.counted(filtered("causes", chosen | members))
         queues = {row["queue"] for row in (*counted.rows, *newest)}
         dead = await _dead(page, chosen | members, members, known, queues)
+        await page.ask_about_errors(None if dead["queues"][1:] else dead["queues"][0])
         if folded := counted.rows[0] if is_folded and counted.rows else None:
             dead["group"] = dead["group"] and dead["group"] | {"count": folded["dead"]}
         failing = [row for row in counted.rows if row["failing"]]

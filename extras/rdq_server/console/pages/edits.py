@@ -49,6 +49,7 @@ class Letter:
         if is_raw and not payload["truncated"] and "schema_id" in envelope.get("headers", {}):
             hint = "Typing in it would break its lengths. Give encoded bytes to 'dlq redrive'."
             raise Problem(409, "this record of a schema registry is not decoded", hint)
+        await page.ask_about_errors(task["queue"])
         return cls(task, queue, payload, envelope["dead"], bool(await tasks.checkpoint(page, task)))
 
     @property

@@ -32,7 +32,13 @@ _FORMULA: Final = re.compile(r"""(^|;)(?=[\s"]*[-=+@\uff0d\uff1d\uff0b\uff20])""
 async def browse(page: Page) -> View:
     """List dead letters, newest first. A rare filter may take long."""
     filters = page.filters()
-    return View("dead_letters.html", "Dead letters", later=lambda: page.listed("dlq_list", filters))
+
+    async def later() -> Row:
+        letters = await page.listed("dlq_list", filters)
+        await page.ask_about_errors(filters.get("queue"))
+        return letters
+
+    return View("dead_letters.html", "Dead letters", later=later)
 
 
 async def by_runner(page: Page) -> View:
@@ -40,7 +46,9 @@ async def by_runner(page: Page) -> View:
     totals = filtered("dlq_totals", page.filters(), group_by="runner")
 
     async def count() -> Row:
-        return {"rows": (await page.counted(totals)).rows}
+        rows = (await page.counted(totals)).rows
+        await page.ask_about_errors(page.get("queue"))
+        return {"rows": rows}
 
     return View("by_runner.html", "Dead letters by runner", later=count)
 

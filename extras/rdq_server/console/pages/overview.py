@@ -39,6 +39,7 @@ async def overview(page: Page) -> View:
             UNFINISHED, queries.RUNNERS, queries.sources()
         )
         lanes = await _unless_slow(page, queries.lanes(None, False, 100))
+        await page.ask_about_errors(None)
         return {
             "queues": sorted(
                 queues, key=lambda q: (not q["paused"], -q["failed"] - q["retrying"], q["queue"])

@@ -115,6 +115,7 @@ async def _plan(page: Page, verb: Verb, chosen: Row, changes: Row) -> Row:
         if error.code != "RD004" or changes.keys() - {"expired"}:
             raise
         return {"refusal": error}
+    await page.ask_about_errors(chosen.get("queue"))
     groups, states = decoded(plan["groups"]), decoded(plan["states"])
     shown = [group["fingerprint"] for group in groups[:8]]
     notes = query("cause_notes", queue=chosen.get("queue"), fingerprints=shown)

@@ -37,6 +37,7 @@ async def queue(page: Page) -> View:
     async def read() -> Row:
         counts = (await page.counted(queries.QUEUE_COUNTS)).rows
         rows = await page.rows(queries.tasks(name, status, ROWS + 1, page.get("after")))
+        await page.ask_about_errors(name)
         return {
             "counts": next((c for c in counts if c["queue"] == name), None),
             "snoozes": await samples.snoozes(page, rows),
@@ -76,6 +77,7 @@ async def lanes(page: Page) -> View:
         row |= {"queue": name, "lane": lane, "recovers": queue["recover"] is not None}
         waiting = await page.rows(queries.lane_tasks(name, lane, ROWS + 1, page.get("after")))
         snoozes = await samples.snoozes(page, waiting)
+        await page.ask_about_errors(name)
         return View("lane.html", lane, live=5, lane=row, snoozes=snoozes, **paged(waiting))
     if page.get("queue"):
         await _queue(page)  # an empty list for a misspelt queue would read as "nothing is blocked"

@@ -37,13 +37,16 @@ async def show(page: Page) -> View:
         _events(run_id, in_audit),
         query("run_tasks", run_id=run_id, max_rows=PAGE + 1, **which),
     )
+    chosen = decoded(run["filter"])
+    if run["setback"]:
+        await page.ask_about_errors(chosen.get("queue"))
     return View(
         "run.html",
         f"{run['verb'].capitalize()} of {plural(run['matched'], 'task')}",
         live=3 if run["is_over"] else 1,
         refresh=None if run["is_over"] or page.get("still") else 5,
         run=run,
-        chosen=decoded(run["filter"]),
+        chosen=chosen,
         in_audit=in_audit,
         events=events,
         **paged(tasks, size=PAGE),

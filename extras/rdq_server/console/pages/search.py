@@ -51,6 +51,7 @@ async def _results(
 ) -> Row:
     nothing: Row = {"term": term, "hits": [], "reach": None, "problem": None, "retention": None}
     if not term:
+        await page.ask_about_errors(None)
         return nothing
     queue, status = page.get("queue"), page.get("status") or "ALL"
     asked = {"term": term, "queue": queue, "status": status, "max_rows": max_rows}
@@ -64,6 +65,7 @@ async def _results(
                 break
     except Error as error:
         return {**nothing, "problem": explained(error)}
+    await page.ask_about_errors(queue)
     for hit in hits:
         hit["url"] = page.url(_PATHS[hit["kind"]], hit["id"])
     kept = None if hits or reach["page"] else await retention(page, queue)

@@ -10,7 +10,7 @@ from starlette.responses import Response
 from rdq_admin.operations import checkpoints, queries
 from rdq_admin.operations.parsing.payloads import text_or_bytes, unframed
 from rdq_admin.operations.statements import Arguments, Statement, call, query
-from rdq_admin.operations.wording import origins, snoozes
+from rdq_admin.operations.wording import origins, redaction, snoozes
 from rdq_admin.operations.wording.attempts import attempts_in_all
 from rdq_admin.operations.wording.stacks import without_runner
 from rdq_admin.operations.wording.waiting import advice
@@ -54,6 +54,7 @@ async def show(page: Page) -> View:
     )
     why = [_for_template(reason) for reason in await page.rows(query("why", task_id=task_id))]
     envelope = decoded(brief["envelope"])
+    rows = await _folded(page, task_id, attempts)
     run_at = datetime.fromisoformat(envelope["run_at"]) if envelope.get("run_at") else page.now
     return View(
         "task.html",
@@ -66,7 +67,8 @@ async def show(page: Page) -> View:
         queue=queue,
         source=next(iter(sources), None),
         origin=origins.described(origin["origin_of"]),
-        attempts=await _folded(page, task_id, attempts),
+        attempts=rows,
+        withheld=_withheld(rows),
         in_all="" if page.get("before") else attempts_in_all(task, attempts),
         audit=audit,
         reasons=why,
@@ -87,6 +89,7 @@ async def compare(page: Page) -> View:
         task=task,
         old=old,
         new=new,
+        withheld=_withheld([old, new]),
         same=texts[0] == texts[1],
         pairs=side_by_side(*texts, context=100),
     )
@@ -241,6 +244,10 @@ async def _attempt(page: Page, task_id: UUID, side: str) -> Row:
         if row["attempt_no"] == number:
             return row
     raise Problem(404, f"the task has no attempt {number}", "Its page lists those that it has.")
+
+
+def _withheld(attempts: list[Row]) -> str | None:
+    return redaction.of_attempts(row | {"detail": decoded(row["detail"])} for row in attempts)
 
 
 def _error_text(attempt: Row) -> str:
