@@ -114,6 +114,8 @@ begin
       gist, E'=(?:\\{[^\n]*\\}|(?<!(?:[Cc]ode|[Tt]ype|[Ss]tatus|reason|err|error|msg|message|field)=)[^]\\s"''`,;(){}[]+)',
       '=0', 'g'
     );
+    -- The rest of a list in a URL's query, as url.sql has left it.
+    gist := replace(gist, '=0,***', '=0,0');
   end if;
   if gist like any (array['%''%', '%"%', '%`%']) then
     gist := rdq._unquoted(case when strpos(gist, E'\\u') > 0 then regexp_replace(gist, E'\\\\u[0-9a-f]{4}', 'e', 'g') else gist end);

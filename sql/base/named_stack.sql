@@ -84,6 +84,7 @@ language plpgsql immutable
 as $$
 declare
   marked text collate "C";
+  kept text collate "C";
 begin
   stack := failure ->> 'stack';
   message := coalesce(failure ->> 'message', '');
@@ -94,6 +95,11 @@ begin
     -- A template does not replace the message where that is part of a longer word, or if the message was cut.
     fits_others := marked = coalesce(rdq._template(stack, message), stack) and message = rdq._clip_message(message)
       and strpos(stack collate "C", rdq._message_mark()) = 0;
+    -- What is stored has lost the secrets of its URLs (url.sql), and must still have the message in the same places.
+    if fits_others and rdq._may_have_url(stack) then
+      kept := rdq._kept_stack(stack);
+      fits_others := rdq._kept_stack(marked) = coalesce(rdq._template(kept, rdq._kept_message(message)), kept);
+    end if;
   end if;
 end
 $$;

@@ -88,7 +88,8 @@ set lock_timeout = '5s'
 as $$
 begin
   perform rdq._require('worker', queue), rdq._queue(queue);
-  update rdq.source s set problem = left(source_problem.problem, 1000) where s.queue = source_problem.queue collate "C";
+  update rdq.source s set problem = left(rdq._kept_message(source_problem.problem), 1000)
+  where s.queue = source_problem.queue collate "C";
 end
 $$;
 

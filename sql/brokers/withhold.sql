@@ -97,7 +97,7 @@ begin
   -- that was a released extra attempt too. The next claim then has the same attempt_no as this one.
   with renewed as (
     update rdq.attempt a
-    set (message, runner, started_at, finished_at) = (rdq._clip_message(messages[r.place]), r.runner, r.claimed_at, moment)
+    set (message, runner, started_at, finished_at) = (rdq._kept_message(messages[r.place]), r.runner, r.claimed_at, moment)
     from (
       select l.ordinality as place, l.runner, l.claimed_at, x::rdq.redriven as sent, (
         select a.ctid from rdq.attempt a

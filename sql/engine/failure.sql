@@ -41,8 +41,8 @@ begin
       last_number := coalesce(given.named, given.number);
       was_marked := given.is_marked;
       last_shared := given.shared;
-      stack := rdq._clip_stack(failures[last_number] ->> 'stack');
-      its_message := rdq._clip_message(failures[last_number] ->> 'message');
+      stack := rdq._kept_stack(failures[last_number] ->> 'stack');
+      its_message := rdq._kept_message(failures[last_number] ->> 'message');
       stack := case
         when are_submitted and rdq._is_serializable() then rdq._copy_stack(given.queue, stack, its_message)
         else rdq._store_stack(given.queue, stack, its_message)
@@ -73,7 +73,7 @@ begin
 end
 $$;
 
--- Returns one row with the class of a failure, and its texts cut to their limits.
+-- Returns one row with the class of a failure, and its texts as they are stored (base/url.sql).
 create or replace function rdq._read_failure(failure jsonb, queue text)
 returns table (error_class text, error_type text, message text, stack text, detail jsonb)
 language sql stable
@@ -88,12 +88,12 @@ as $$
       from rdq.queue q
       where q.queue = _read_failure.queue collate "C"
     )),
-    rdq._clip_type(failure ->> 'type'), rdq._clip_message(failure ->> 'message'), rdq._clip_stack(failure ->> 'stack'),
-    case
+    rdq._clip_type(failure ->> 'type'), rdq._kept_message(failure ->> 'message'), rdq._kept_stack(failure ->> 'stack'),
+    rdq._kept_detail(case
       -- These are how some languages write "none". As a name, they would join unrelated failures.
       when failure -> 'cause' not in ('false', '{}', '[]') then rdq._with_cause(d.detail, failure ->> 'cause')
       else rdq._clip_detail(d.detail)
-    end
+    end)
   from (
     select coalesce(
       nullif(failure -> 'detail', 'null'),

@@ -146,7 +146,7 @@ begin
       handler => kind.handler,
       error_type => coalesce(error.error_type, kind.dead_reason),
       message => error.message,
-      stack => rdq._clip_stack(rdq._stack_in(errors, kind.number)),
+      stack => rdq._kept_stack(rdq._stack_in(errors, kind.number)),
       cause => nullif(error.detail ->> 'rdq_cause', ''),
       shared_frames => (select parsed.frames from parsed) ->> kind.stack_key
     ) as fingerprint

@@ -25,7 +25,7 @@ begin
   if problem is not null then
     insert into rdq.saved_value (task_id, kind, problem, attempt_no, saved_at)
     values (
-      task_id, 'result', rdq._clip_message(problem collate "C"), held.attempt_no,
+      task_id, 'result', rdq._kept_message(problem collate "C"), held.attempt_no,
       rdq._saved_at(task_id, clock_timestamp())
     )
     -- If a client has repeated the call while the first was still running, both insert this row.

@@ -24,7 +24,7 @@ Connection = psycopg.Connection[Any]
 
 FRONT_FILES: Final = (
     *("base/revision.sql", "base/marks.sql", "base/storable.sql", "base/template.sql"),
-    *("base/failure.sql", "base/named_stack.sql"),
+    *("base/url.sql", "base/failure.sql", "base/named_stack.sql"),
     *("cluster/commit.sql", "cluster/coordinator/front.sql"),
 )
 
