@@ -1,9 +1,11 @@
 """Runs Django's tasks: each is a handler, so nothing in a stored task says what to import."""
 
 import inspect
+import logging
 import os
 import socket
 from collections.abc import Callable
+from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
@@ -15,15 +17,18 @@ from django.utils import timezone
 from rdq_runner.django import declarations, results
 from rdq_runner.django.backend import HANDLER_OPTIONS, Backend
 from rdq_runner.django.databases import ConnectionCleanup
-from rdq_runner.django.framework import SUCCESSFUL, framework, loaded, new_result, update
+from rdq_runner.django.framework import PACKAGES, SUCCESSFUL, framework, loaded, new_result, update
 from rdq_runner.django.return_values import keep_return_value
 from rdq_runner.handlers import Handlers, add_first_hook
 from rdq_runner.tasks.calls import unless_snooze
+from rdq_runner.tasks.outcomes import type_name
 from rdq_runner.tasks.reports import Report
 from rdq_runner.tasks.task import Task
 
 # An attempt's `Task` carries the ``TaskResult`` to the hook, so both go even if no report comes.
 _RESULT: Final = "_django_result"
+# Set in the context of an attempt that has made a dead letter. Other backends' logs stay whole.
+_dead_task: Final = ContextVar[Task | None]("rdq_dead_task", default=None)
 
 
 def register_tasks(handlers: Handlers) -> Handlers:
@@ -46,6 +51,8 @@ def register_tasks(handlers: Handlers) -> Handlers:
             register(partial(_run_async if is_async else _run, handler))
     add_first_hook(handlers, ConnectionCleanup)
     handlers.after(_finish)
+    for package in PACKAGES:
+        logging.getLogger(package).addFilter(_withhold_message)
     return handlers
 
 
@@ -117,12 +124,26 @@ def _finish(task: Task, report: Report) -> None:
         if report.error is None:
             _send("task_finished", result)
             return
+        _dead_task.set(task)
         traceback = report.error.__traceback__
         try:
             raise report.error  # receivers, among them Django's log, ask sys.exc_info()
         except BaseException as raised:
             BaseException.with_traceback(raised, traceback)
             _send("task_finished", result)
+
+
+class Withheld(Exception):
+    """Stands for a task's error in Django's log, because a message may quote the arguments."""
+
+
+def _withhold_message(record: logging.LogRecord) -> bool:
+    """Let Django's line about a dead task have only the type and the frames of its error."""
+    kind, _, traceback = record.exc_info or (None, None, None)
+    if kind and (task := _dead_task.get()):
+        error = Withheld(f"{type_name(kind)}; to see why: manage.py rdq dlq history {task.id}")
+        record.exc_info = Withheld, error.with_traceback(traceback), traceback
+    return True
 
 
 def _send(signal: str, result: Any) -> None:

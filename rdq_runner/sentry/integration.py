@@ -52,9 +52,9 @@ class RdqIntegration(Integration):
       attempt stays as it is, and so do Sentry's spans and logs. In a process without a runner,
       only the parameters of rdq's own queries are removed.
     - **The errors in rdq's log** are events too, with or without ``LoggingIntegration``.
-    - **Messages** of exceptions and of your own breadcrumbs are sent. Their URLs are cut, and so
-      are the lines in which PostgreSQL quotes a row or a query. If they may quote other personal
-      data, remove them in ``before_send``.
+    - **An exception's message** keeps only its plain words, its hosts and its numbers of up to
+      three digits. Your own messages and breadcrumbs lose only the paths of their URLs, and the
+      lines in which PostgreSQL quotes a row or a query.
     - **A timeout, a callback or a child that died** has no stack. Its events are grouped by
       handler and error type. A child that timed out or died takes its breadcrumbs with it.
     - **A child process** hands its event to the runner, so ``before_send`` gets no ``exc_info``,

@@ -13,6 +13,8 @@ import sentry_sdk
 from sentry_sdk.serializer import serialize
 from sentry_sdk.utils import AnnotatedValue, current_stacktrace  # type: ignore[attr-defined]
 
+from rdq_runner.text.urls import without_paths
+
 _STACKS: Final = ("exception", "threads", "stacktrace")
 # The user, tags and contexts are not among these, because the application has chosen them.
 _COLLECTED: Final = (*_STACKS, "breadcrumbs", "logentry", "message", "extra")
@@ -21,12 +23,17 @@ _DROPPED_KEYS: Final = ("vars", "sys.argv", "celery-job")
 # Deeper than any stack frame lies. It ends a structure that contains itself.
 _MAX_DEPTH: Final = 10
 
-# As rdq._without_paths(). The secret of a webhook is often its path.
-_URL: Final = re.compile(r"""(://)(?:[^/?#\s]*@)?([^/?#\s'"]*)(?:([/?#])\S*[^\s'",)])?""")
-# urllib3 names a path without its host, in its errors and when it logs a retry.
-_URLLIB3_PATH: Final = re.compile(r"""(url: /|url='/|\)': /)\S+""")
 # What libpq adds to an error: the key or row that was refused, or a part of the query.
 _ERROR_DETAILS: Final = re.compile(r"\n(?:DETAIL:  |CONTEXT:  |QUERY:  |LINE \d+: ).*", re.DOTALL)
+# As rdq._redacted_message(), but coarser: Sentry has no database, and groups by the stack.
+_QUOTED: Final = re.compile(
+    r"""(?<=input_value=)[^\n]*|\{.*|(?<==\()[^\n]*|(?<!\w)b?(['"`])(?:\\.?|[^\\])*?(?:\1(?!\w)|\Z)""",
+    re.DOTALL,
+)
+_WORD: Final = re.compile(r"\S+")
+_DATA: Final = re.compile(r"[\d@]")
+_CODE_OR_HOST: Final = re.compile(r"\W*(?:\d{1,3}|\w+://[\w.:-]+)\W*")
+_MASK: Final = "<value>"
 # A string of SQL, or a command of MongoDB.
 _QUERY_VALUE: Final = re.compile(r"'[^']*'|\{.*", re.DOTALL)
 _HTTP_KEYS: Final = (
@@ -37,7 +44,7 @@ _HTTP_KEYS: Final = (
 
 
 def scrubbed(event: dict[str, Any]) -> dict[str, Any]:
-    """Return a copy of an event without local variables, arguments and the paths of URLs."""
+    """Return a copy of an event without variables, arguments, URLs' paths and errors' data."""
     try:
         return _scrubbed_event(event)
     except Exception as error:  # sentry-sdk 2 would send the event as it is
@@ -51,6 +58,9 @@ def _scrubbed_event(event: dict[str, Any]) -> dict[str, Any]:
     if sentry_sdk.get_client().options.get("attach_stacktrace") and _lacks_stack(event):
         event = event | {"threads": {"values": [_current_thread()]}}
     event = event | {key: _scrubbed(event[key], _MAX_DEPTH) for key in _COLLECTED if key in event}
+    for error in event.get("exception", {}).get("values", ()):
+        if isinstance(error.get("value"), str):
+            error["value"] = _without_data(error["value"])
     for breadcrumb in event.get("breadcrumbs", {}).get("values", ()):
         _remove_arguments(breadcrumb)
     return event
@@ -89,7 +99,16 @@ def _scrubbed(value: object, depth: int) -> Any:
         return {k: _scrubbed(v, depth - 1) for k, v in value.items() if k not in _DROPPED_KEYS}
     if isinstance(value, list | tuple):
         return [_scrubbed(each, depth - 1) for each in value]
-    return _URLLIB3_PATH.sub(r"\1", _URL.sub(r"\1\2\3", _ERROR_DETAILS.sub("", value)))
+    return without_paths(_ERROR_DETAILS.sub("", value))
+
+
+def _without_data(message: str) -> str:
+    """Return the plain words of an error's message, with its codes and hosts."""
+
+    def shown(word: re.Match[str]) -> str:
+        return _MASK if _DATA.search(word[0]) and not _CODE_OR_HOST.fullmatch(word[0]) else word[0]
+
+    return _WORD.sub(shown, _QUOTED.sub(_MASK, message))
 
 
 def _remove_arguments(breadcrumb: dict[str, Any]) -> None:

@@ -24,6 +24,7 @@ from typing import Any, Final, Literal
 
 from rdq_runner.text.log_writer import LogWriter
 from rdq_runner.text.terminal import visible
+from rdq_runner.text.urls import without_paths
 
 LOGGER: Final = logging.getLogger("rdq_runner")
 
@@ -37,6 +38,9 @@ LogLevel = Literal["info", "warning", "error"]
 # Limits for warnings that may be repeated endlessly, or may be about any number of names.
 THROTTLE_SECONDS: Final = 60.0
 MOST_WARNINGS: Final = 10
+
+# They log the whole URL of a request or a retry, at the levels that `configure` turns on.
+_HTTP_CLIENTS: Final = ("httpx", "urllib3")
 
 # Text for what JSON cannot express, such as dates.
 _ENCODER: Final = json.JSONEncoder(default=str)
@@ -281,6 +285,8 @@ def _may_be_tracked(level: int) -> bool:
 
 
 def _event(record: logging.LogRecord) -> str:
+    if record.name.startswith(_HTTP_CLIENTS):
+        return without_paths(record.getMessage())
     return getattr(record, "rdq_event", None) or record.getMessage()
 
 

@@ -5,6 +5,7 @@ Sentry patches the standard library for good, so one runner in a process of its 
 
 import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -126,7 +127,28 @@ def test_an_error_of_postgresql_loses_the_rows_and_queries_that_it_quotes(db, st
     with pytest.raises(psycopg.Error, match="4111") as caught:
         db.execute(statement)
     event = scrubbed({"exception": {"values": [{"value": str(caught.value)}]}})
-    assert event["exception"]["values"] == [{"value": caught.value.diag.message_primary}]
+    words = re.sub(r'"\w+"', "<value>", caught.value.diag.message_primary)
+    assert event["exception"]["values"] == [{"value": words}]
+
+
+@pytest.mark.parametrize(
+    ("message", "sent"),
+    [
+        ("int() with base 10: 'Kim O\\'Lee'", "int() with base 10: <value>"),
+        ("kim@shop.example can't pay with 4111-1111 (402)", "<value> can't pay with <value> (402)"),
+        ("503 for url: https://a:b@h1.example:8/key?a=b", "503 for url: https://h1.example:8/"),
+        ("422 {'input':\n Kim}", "422 <value>"),
+        ("Key (name)=(Kim Lee) exists", "Key (name)=(<value>"),
+        (
+            "[type=missing, input_value=Kim]\nsee there",
+            "[type=missing, input_value=<value>\nsee there",
+        ),
+        ('cut in "Kim L', "cut in <value>"),
+    ],
+)
+def test_a_message_keeps_only_its_plain_words_codes_and_hosts(message, sent):
+    event = scrubbed({"exception": {"values": [{"value": message}]}})
+    assert event["exception"]["values"] == [{"value": sent}]
 
 
 def test_an_event_that_cannot_be_scrubbed_loses_all_that_sentry_has_collected():
