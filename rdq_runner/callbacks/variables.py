@@ -6,8 +6,9 @@ rest of a runner's environment.
 
 import re
 from collections.abc import Mapping
+from functools import lru_cache
 from typing import Final
-from urllib.parse import quote
+from urllib.parse import quote, unquote
 
 from rdq_runner.callbacks.signatures import SecretError
 from rdq_runner.callbacks.verdicts import Exchange
@@ -18,6 +19,8 @@ _URL: Final = re.compile(r"https?://[^/?#@\s]+(?:[/?][^#\s]*)?")
 _HEADER: Final = re.compile(r"env:(\w*WEBHOOK_TOKEN)", re.ASCII)
 _WORD: Final = re.compile(r"[\w-]{12,}", re.ASCII)
 _SHORTEST: Final = 4
+_PATH_AND_QUERY: Final = re.compile(r"https?://[^/?]+([^?]*)(.*)")
+_PLAIN_WORD: Final = re.compile("[a-z_-]+")
 
 
 def url(given: str, environment: Mapping[str, str]) -> str:
@@ -50,7 +53,9 @@ def secrets(endpoint: Endpoint, environment: Mapping[str, str]) -> list[str]:
 
     :raises SecretError: as `url` and `header` do.
     """
-    found = _WORD.findall(url(endpoint.url, environment)) if endpoint.url.startswith("env:") else []
+    whole = url(endpoint.url, environment)
+    found = _WORD.findall(whole) if endpoint.url.startswith("env:") else []
+    found += _after_host(whole)
     for name, given in endpoint.headers.items():
         # A 401 may quote the token that it refuses, and viewers may not read an endpoint's headers.
         if not (_HEADER.fullmatch(given) or (name.lower() == "authorization" and given.strip())):
@@ -59,8 +64,26 @@ def secrets(endpoint: Endpoint, environment: Mapping[str, str]) -> list[str]:
         found += _WORD.findall(value)
         # The token after "Bearer" may be short. But to hide a digit would spoil Retry-After.
         if len(token := value.split()[-1]) >= _SHORTEST:
-            found += [token, token.replace("/", r"\/"), quote(token), quote(token, safe="")]
+            found += _spellings(token)
     return sorted(found, key=len, reverse=True)
+
+
+@lru_cache(maxsize=1024)
+def _after_host(whole: str) -> tuple[str, ...]:
+    """Return the path of an HTTP URL, and the words of its path and query that may be tokens.
+
+    Only admins and workers may see these, but inspectors read responses too.
+    """
+    if not (parts := _PATH_AND_QUERY.match(whole)):
+        return ()
+    path, query = parts[1].rstrip("/"), parts[2]
+    tokens = [word for word in _WORD.findall(path + query) if not _PLAIN_WORD.fullmatch(word)]
+    return (*tokens, *({unquote(path), *_spellings(path)} if len(path) >= _SHORTEST else ()))
+
+
+def _spellings(secret: str) -> list[str]:
+    """Return a text as it is, and as JSON or a URL may escape it."""
+    return [secret, secret.replace("/", r"\/"), quote(secret), quote(secret, safe="")]
 
 
 def hidden(secrets: list[str], text: str) -> str:

@@ -39,7 +39,7 @@ as $$
   -- A timeout gets the time of its statement, by which _faults_in() sees whether that statement is still running.
   select
     part, subject, case code when '57014' then statement_timestamp() else rdq._now() end, clock_timestamp() - began_at, code,
-    rdq._clip(message, 1024), true
+    rdq._clip(rdq._kept_message(message), 1024), true
 $$;
 
 -- Returns when the backoff after a fault ends. It lasts ten times as long as the failed work took, less a second, and

@@ -1,4 +1,6 @@
-"""Headers whose values are in the runner's environment."""
+"""The secrets of an endpoint: its URL, and headers whose values are in the runner's environment."""
+
+from urllib.parse import urljoin
 
 import psycopg
 import pytest
@@ -70,6 +72,17 @@ def test_an_echo_that_is_cut_or_escaped_is_not_stored(queue, start, receive, mon
     queue.send()
     start()
     assert "s3cret" not in ended(queue)[1]
+
+
+def test_an_echo_of_the_path_or_query_is_not_stored(queue, start, receive):
+    body = rb"no subscriptions at /subscriptions/s3c or \/subscriptions\/s3c for s3cret0123456"
+    receiver = receive(answer(308, "Location: /subscriptions/s3c/", body=body))
+    queue.set_endpoint(urljoin(receiver.url, "/subscriptions/s3c?key=s3cret0123456"))
+    queue.send()
+    start()
+    _, stored = ended(queue)
+    assert "no subscriptions at [hidden] or [hidden] for [hidden]" in stored
+    assert "s3c" not in stored
 
 
 def test_a_short_value_does_not_garble_the_response(queue, start, receive, monkeypatch):
