@@ -126,12 +126,12 @@ class Listener(Loop):
                 pass
             case {"retry_after": True, "state": "CLOSED"}:
                 self._due(None)
-            case {"retry_after": True, "queue": str(queue), "lane": str(lane), "open_until": end}:
-                log(logging.INFO, "lane waits, as asked", queue=queue, lane=lane, until=str(end))
-            case {"queue": str(queue), "lane": str(lane), "state": "OPEN", "open_until": str(end)}:
-                log(logging.WARNING, "breaker opened", queue=queue, lane=lane, open_until=end)
-            case {"queue": str(queue), "lane": str(lane), "state": "CLOSED"}:
-                log(logging.INFO, "breaker closed", queue=queue, lane=lane)
+            case {"retry_after": True, "queue": str(queue), "open_until": end}:
+                log(logging.INFO, "lane waits, as asked", queue=queue, until=str(end))
+            case {"queue": str(queue), "state": "OPEN", "open_until": str(end)}:
+                log(logging.WARNING, "breaker opened", queue=queue, open_until=end)
+            case {"queue": str(queue), "state": "CLOSED"}:
+                log(logging.INFO, "breaker closed", queue=queue)
                 self._due(None)
 
     def _opened(self, rdq: Functions) -> None:

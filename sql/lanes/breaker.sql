@@ -407,8 +407,9 @@ end
 $$;
 
 -- Tells others if a lane has just been stopped (OPEN) or let go (CLOSED), by its breaker or by a hold. If the queue's
--- notify is on, it sends NOTIFY rdq_lane, with queue, lane, state, open_until and retry_after as JSON. For a breaker,
--- but not for a hold, it also writes a row of the audit, and submits an event when the breaker opens.
+-- notify is on, it sends NOTIFY rdq_lane, with queue, lane, state, open_until and retry_after as JSON. Any role that
+-- can connect can listen, so lane is only the mark of a redacted value. For a breaker, but not for a hold, it also
+-- writes a row of the audit, and submits an event when the breaker opens.
 create or replace function rdq._announce_gate(before rdq.gate, after rdq.gate, moment timestamptz, is_hold boolean, reason text)
 returns void
 language plpgsql
@@ -423,9 +424,10 @@ begin
       queue => before.queue, filter => lane, reason => reason,
       before => jsonb_build_object('open_until', before.open_until), after => jsonb_build_object('open_until', after.open_until))
     where not is_hold;
-    perform rdq._notify('rdq_lane', (lane || jsonb_build_object(
-      'queue', q.queue, 'state', case when opens then 'OPEN' else 'CLOSED' end, 'open_until', after.open_until, 'retry_after', is_hold
-    ))::text)
+    perform rdq._notify('rdq_lane', jsonb_build_object(
+      'queue', q.queue, 'lane', rdq._redaction_mark()::jsonb, 'state', case when opens then 'OPEN' else 'CLOSED' end,
+      'open_until', after.open_until, 'retry_after', is_hold
+    )::text)
     from rdq.queue q
     where q.queue = before.queue and q.notify;
     -- One event for each outage: none if the breaker opens again while the lane is probing or ramping up.

@@ -51,7 +51,7 @@ def test_retry_after_stops_only_its_lane_and_is_announced(
     start()
     [notice] = [json.loads(n.payload) for n in listener.notifies(timeout=30, stop_after=1)]
     until = datetime.fromisoformat(notice.pop("open_until"))
-    assert notice == {"queue": "q", "lane": "hook", "state": "OPEN", "retry_after": True}
+    assert notice == {"queue": "q", "lane": "[rdq:redacted]", "state": "OPEN", "retry_after": True}
     assert 3600 <= until.timestamp() - busy.requests[0].at < 3630
     held = queue.send()
     queue.wait_for("SUCCEEDED", queue.send(handler="other"))

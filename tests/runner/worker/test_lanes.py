@@ -73,13 +73,13 @@ def test_malformed_notices_of_breakers_and_those_of_other_queues_are_ignored(
 ) -> None:
     runner = start()
     wait_until(queue.listener)
-    valid = {"queue": "q", "lane": "acme", "state": "OPEN", "open_until": "soon"}
-    changes: list[Any] = [{"queue": "other"}, {"queue": []}, {"state": {}}, {"lane": "\ud800"}]
-    notices = [json.dumps(valid | change) for change in [*changes, {"lane": "last", "level": 1}]]
+    valid = {"queue": "q", "lane": "[rdq:redacted]", "state": "OPEN", "open_until": "soon"}
+    changes: list[Any] = [{"queue": "other"}, {"queue": []}, {"state": {}}, {"open_until": 1}]
+    notices = [json.dumps(valid | change) for change in [*changes, {"open_until": "last"}]]
     for payload in ["", "q", "null", "{}", "[" * 7000, "9" * 7000, *notices]:
         queue.db.execute("select pg_notify('rdq_lane', %s)", [payload])
     lines = wait_until(lambda: [r for r in caplog.records if r.msg == "breaker opened"])
-    assert [vars(line)["rdq_fields"]["lane"] for line in lines] == ["last"]
+    assert [vars(line)["rdq_fields"]["open_until"] for line in lines] == ["last"]
     assert runner.error is None
 
 
