@@ -446,7 +446,7 @@ $$;
 
 create or replace view rdq.failures with (security_barrier) as
 select f.task_id, q.queue, f.cause, f.fingerprint, f.status, f.handler, f.lane, f.error_type,
-  rdq._shown_message(f.message, q.queue, (select rdq._whole_in())) as message, f.failed_at,
+  rdq._shown_message(f.message, q.queue, (select rdq._whole_in())) collate "default" as message, f.failed_at,
   f.error_class, f.code_version, f.dead_reason, f.next_attempt_at, f.redrive_id
 from rdq.queue q
 -- The subqueries that call _cause_names() depend only on the queue, so each runs at most once for a queue, and only if

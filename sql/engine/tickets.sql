@@ -137,7 +137,8 @@ select
   dead.reason as dead_reason,
   last_failure.error_class as last_error_class,
   last_failure.error_type as last_error_type,
-  rdq._shown_message(left(last_failure.message, 200), task.queue, (select rdq._whole_in())) as last_message,
+  rdq._shown_message(left(last_failure.message, 200), task.queue, (select rdq._whole_in())) collate "default"
+    as last_message,
   task.dedupe_key,
   task.created_at,
   task.lane,

@@ -79,7 +79,8 @@ Errors: RD001, RD002, RD003, RD007.';
 create or replace view rdq._dead_letter as
 select
   d.task_id, d.queue, d.handler, d.dead_at, d.reason as dead_reason, d.error_class, d.error_type,
-  rdq._shown_message(d.message, d.queue, (select rdq._whole_in())) as message, d.fingerprint, d.code_version,
+  rdq._shown_message(d.message, d.queue, (select rdq._whole_in())) collate "default" as message,
+  d.fingerprint, d.code_version,
   (select count(*) from rdq.attempt a where a.task_id = d.task_id) as attempts,
   d.life as redrive_count, t.created_at,
   (to_jsonb(d.dead_at) #>> '{}') || ' ' || d.task_id as page, d.redrive_id, t.lane
