@@ -495,4 +495,5 @@ or when the task died. `redrive_id` is the bulk redrive after which it has faile
 
 Conditions on `task_id`, `queue` and `status` use indexes. `cause` and `fingerprint` are computed only if the query has them: that
 costs a look at the causes of the queue, and 0.2 ms for each retrying task. So add `status = ''DEAD''` if you want no others. If the queue has a
-folded cause, the first fingerprint that its sample has missed makes the query read all its retrying tasks once.';
+folded cause, the first fingerprint that its sample has missed makes the query read all its retrying tasks once.
+A redacted `message` costs 0.1 ms for each row that matches, also for those that `order by` and `limit` then drop.';

@@ -24,7 +24,7 @@ insert into sample values
 select plan(3 * count(*)::integer) from sample;
 
 select rdq.create_queue(q.queue) from unnest('{a,b}'::text[]) q (queue);
-select pg_temp.create_role('viewer', '{b}');
+select pg_temp.create_role('inspector', '{b}');
 
 -- Of most causes the older ones are of another queue and another reason than the newer ones; some have more than
 -- a thousand.
@@ -94,13 +94,13 @@ select is(pg_temp.answer(pg_temp.groups(s.filter)), pg_temp.expected(s.condition
 update pg_class set relallvisible = 1000000 where oid = 'rdq.dead'::regclass;
 select is(pg_temp.answer(pg_temp.groups(s.filter)), pg_temp.expected(s.condition), 'counted:' || s.filter) from sample s;
 select is(
-  pg_temp.as_role('rdq_test_viewer', pg_temp.groups(s.filter)),
+  pg_temp.as_role('rdq_test_inspector', pg_temp.groups(s.filter)),
   coalesce(pg_temp.expected(format('(%s) and queue <> %L', s.condition, 'a')), ''),
-  'for a viewer of one of the queues:' || s.filter)
+  'for an inspector of one of the queues:' || s.filter)
 from sample s
 where s.filter not like '%"queue": "a"%';
 select is(
-  (pg_temp.error_of(format('set local role rdq_test_viewer; select pg_temp.answer(%L)', pg_temp.groups(s.filter)))).code, 'RD007',
+  (pg_temp.error_of(format('set local role rdq_test_inspector; select pg_temp.answer(%L)', pg_temp.groups(s.filter)))).code, 'RD007',
   'of a queue that it may not see:' || s.filter)
 from sample s
 where s.filter like '%"queue": "a"%';

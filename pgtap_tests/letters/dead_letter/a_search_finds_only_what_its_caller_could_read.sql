@@ -27,7 +27,7 @@ select is(pg_temp.finds('viewer', left(:'fingerprint', 4)), 'q cause fingerprint
 select is(pg_temp.finds('viewer', 'key'), 'q task dedupe_key, q task dedupe_key', 'the key of a live and of a dead task');
 select is(pg_temp.finds('viewer', 'tenant=acme'), 'q task header', 'a header');
 select is(pg_temp.finds('viewer', 'GoneErr'), 'q task error_type', 'the type of the last error');
-select is(pg_temp.finds('viewer', '410 for'), 'q task message', 'any part of its message');
+select is(pg_temp.finds('admin', '410 for'), 'q task message', 'any part of its message');
 select is(pg_temp.finds('viewer', 'kettle'), '', 'a viewer finds nothing in payloads');
 select is(pg_temp.finds('inspector', 'kettle'), 'q task payload', 'an inspector does');
 select is(pg_temp.finds('inspector', 'secr'), '', 'but not what is redacted');
