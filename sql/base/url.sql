@@ -59,10 +59,12 @@ $$;
 create or replace function rdq._may_have_url(content text) returns boolean
 language sql immutable
 -- Inlined. strpos() takes less time than like, and every stack comes through here.
-return strpos(content collate "C", '://') > 0 or strpos(content collate "C", E'\\/') > 0
+return (strpos(content collate "C", '/') > 0 or strpos(content collate "C", '?') > 0) and (
+  strpos(content collate "C", '://') > 0 or strpos(content collate "C", E'\\/') > 0
   or strpos(content collate "C", 'jdbc:') > 0
   or (strpos(content collate "C", '?') > 0 or strpos(content collate "C", '#') > 0)
-    and (strpos(content collate "C", '=') > 0 or strpos(content collate "C", E'\\u003') > 0);
+    and (strpos(content collate "C", '=') > 0 or strpos(content collate "C", E'\\u003') > 0)
+);
 
 -- Replaces the password of each URL in a text, and the values of its query, by ***. A path with a query counts as a
 -- URL, and so does one that is escaped as in JSON or HTML. Of a stack, the lines that _frames() reads stay as they are.
@@ -85,7 +87,7 @@ begin
   lines := string_to_array(content collate "C", E'\n');
   foreach line in array lines loop
     place := place + 1;
-    continue when not rdq._may_have_url(line);
+    continue when not rdq._may_have_url(line) or line not like all (array['%=%', '%@%', E'%\\\\u003%']);
     -- Python's line of source, also in a group, and a frame of Node.js.
     continue when is_stack and line like '  %' and (
       lines[place - 1] like '%  File "%' and line ~ '^(?: *[|] )?    +[^ |]'
