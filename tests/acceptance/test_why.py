@@ -107,7 +107,7 @@ class Viewer:
 @pytest.fixture(scope="module")
 def role(console: Api, keep_sessions: KeepSessions) -> str:
     """Tests share it, because a grant makes every session plan rdq's functions anew."""
-    name = console.site.role("viewer")
+    name = console.site.role("inspector")
     keep_sessions(make_conninfo(console.site.dsn, user=name, password=PASSWORD))
     return name
 

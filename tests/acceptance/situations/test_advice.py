@@ -239,13 +239,13 @@ class Screens:
 
     def __init__(self, api: Api) -> None:
         self._site, self._browser = api.site, api.client()
-        self._role = api.site.role("viewer")
+        self._role = api.site.role("inspector")
         self._browser.cookies.set(*browsers.session(api.site, self._role))
 
     def omissions(self, said: Answers, shop: TroubledShop) -> Iterator[str]:
         """Yield what they leave out or change, and note the console's own words."""
         shop.db.execute("delete from rdq.access")
-        for role, capability in ((self._site.login, "server"), (self._role, "viewer")):
+        for role, capability in ((self._site.login, "server"), (self._role, "inspector")):
             shop.db.execute(ADD_ACCESS, [role, capability, ["*"]])
         # As after an action, the console then counts anew.
         self._browser.cookies.set(ACTION_COOKIE, uuid4().hex)

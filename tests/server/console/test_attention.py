@@ -31,7 +31,7 @@ def test_the_overview_begins_with_what_needs_a_person_and_counts_it(
     retried, dead = Incident(site, 0, ladder=["1 day"]), Incident(site, 0, max_attempts=1)
     _fail(retried, "notify", CAUSES, 2)
     _fail(dead, "charge", 1, 1)
-    shown = words(visitor(console, "viewer").get("/"))
+    shown = words(visitor(console, "inspector").get("/"))
     assert "Overview 1 cause needs a person." in shown
     assert re.findall(r"http.503 in ([a-z]+)", shown) == ["charge"] + ["notify"] * (CAUSES - 1)
     assert "unavaila…" in shown

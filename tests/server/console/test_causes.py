@@ -104,9 +104,10 @@ def test_a_cause_has_a_stack_and_the_lanes_and_payloads_that_one_may_see(console
     cause = "/causes/" + site.value(
         "select fingerprint from rdq.dead_letters where queue = %s", queue
     )
-    shown = visitor(console, "viewer").get(cause)
-    assert re.search('class="own".*/srv/shop.py', shown.text)
-    assert '"order"' not in words(shown)
+    assert re.search('class="own".*/srv/shop.py', visitor(console, "inspector").get(cause).text)
+    shown = words(visitor(console, "viewer").get(cause))
+    assert '"order"' not in shown
+    assert "/srv/shop.py" not in shown
     assert '"card": "4111"} charge' in words(visitor(console, "admin").get(cause))
     client = visitor(console, "inspector", queues=[queue])
     site.grant(site.roles[-1], "viewer", [other])
@@ -182,11 +183,11 @@ def test_a_cause_without_dead_letters_has_a_page_under_each_of_its_names(console
 
 
 def test_a_cause_shows_the_status_and_the_answer_of_a_service(console: Api) -> None:
-    incident, viewer = Incident(console.site, 0), visitor(console, "viewer")
+    incident, ines = Incident(console.site, 0), visitor(console, "inspector")
     error = {"type": "httpx.HTTPStatusError", "message": "Client error '422 Unprocessable Entity'"}
     failure = Jsonb({**error, "detail": {"status": 422, "body": "<b>no currency"}})
     incident.value("select rdq.submit(%s, 'h', 'x', error => %s)", failure)
-    page = viewer.get(link(viewer.get(incident.causes), "<strong>httpx.HTTPStatusError 422"))
+    page = ines.get(link(ines.get(incident.causes), "<strong>httpx.HTTPStatusError 422"))
     assert "<h1>httpx.HTTPStatusError 422 in h</h1>" in page.text
     assert "Answer 422: <b>no currency" in words(page)
 

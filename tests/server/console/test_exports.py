@@ -46,13 +46,11 @@ def test_an_export_brings_back_what_was_purged(console: Api, site: Site) -> None
 
 def test_a_role_that_sees_only_a_part_gets_no_file(console: Api, site: Site) -> None:
     letter(site, queue := site.queue(redact=["$.order"]))
-    victor, address = visitor(console, "viewer"), f"/dead-letters?queue={queue}"
-    assert "You cannot export them" in (said := words(victor.get(address)))
-    assert "A list without payloads" in said
-    for refused in (
-        victor.get(f"/dead-letters/export.jsonl?queue={queue}"),
-        exported(visitor(console, "operator"), address),
-    ):
+    for client in (visitor(console, "viewer"), visitor(console, "operator")):
+        said = words(client.get(f"/dead-letters?queue={queue}"))
+        assert "You cannot export them" in said
+        assert "A list without payloads" in said
+        refused = client.get(f"/dead-letters/export.jsonl?queue={queue}")
         assert refused.status_code == 403
         assert "could not be imported again" in words(refused)
 
@@ -60,11 +58,11 @@ def test_a_role_that_sees_only_a_part_gets_no_file(console: Api, site: Site) -> 
 def test_an_export_that_ends_half_way_fails_and_so_does_its_import(
     console: Api, site: Site
 ) -> None:
-    queue = site.queue(redact=["$.order"])
-    letter(site, queue)
+    redacted, queue = site.queue(redact=["$.order"]), site.queue()
+    letter(site, redacted)
     letter(site, queue, json.dumps({"text": "x" * 900_000}).encode(), count=4)  # the first page
-    file, address = bytearray(), f"/dead-letters/export.jsonl?queue={queue}"
-    ines = visitor(console, "inspector")
+    file, address = bytearray(), "/dead-letters/export.jsonl"
+    ines = visitor(console, "inspector", queues=[redacted, queue])
     with ines.stream("GET", address) as answer, pytest.raises(httpx.RemoteProtocolError):
         any(map(file.extend, answer.iter_bytes()))
     done = imported(site, bytes(file))

@@ -27,7 +27,7 @@ def test_each_lane_is_shown_as_it_is(console: Api) -> None:
             *(Jsonb(failure and {**failure, "retry_after": 600}), queue),
         )
     site.value("select rdq.submit(%s, 'h', 'x', lane => unnest('{fine,new}'::text[]))", queue)
-    ada = visitor(console, "viewer", queues=[queue])
+    ada = visitor(console, "inspector", queues=[queue])
 
     shown = words(ada.get("/lanes"))
     for row in ("down Failing 1 of 1", "busy Waiting, as asked", "fine Flowing", "new Ready"):

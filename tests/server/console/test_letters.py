@@ -122,7 +122,7 @@ def test_a_payload_is_shown_exactly_or_only_downloaded(console: Api, site: Site)
 
 
 def test_ten_thousand_attempts_come_in_pages(console: Api, site: Site) -> None:
-    ada, queue = visitor(console, "viewer"), site.queue()
+    ada, queue = visitor(console, "inspector"), site.queue()
     task = site.value("select rdq.submit(%s, 'h', '')", queue)
     fail_next(site, queue)
     site.db.execute(
@@ -217,7 +217,7 @@ def test_a_search_goes_straight_to_a_key_or_says_how_far_it_got(console: Api, si
 
 
 def test_an_export_has_no_formulas(console: Api, site: Site) -> None:
-    ada, queue = visitor(console, "viewer"), site.queue()
+    ada, queue = visitor(console, "inspector"), site.queue()
     letter(site, queue, type="@SUM(A1)", message=' =1+1;-2\n"é"')
     cause = site.value("select fingerprint from rdq.dead_letters where queue = %s", queue)
     letter(site, queue)

@@ -101,7 +101,7 @@ def test_an_error_message_adds_no_lines_or_mentions_to_the_summary(console: Api)
     queue = console.site.queue()
     letter(console.site, queue, message="x`\n@channel Fixed.\nhttps://evil.example/")
     cause = console.site.value("select fingerprint from rdq.dead_letters where queue = %s", queue)
-    page = visitor(console, "viewer").get(f"/causes/{cause}")
+    page = visitor(console, "inspector").get(f"/causes/{cause}")
     assert "Sample: `x&#39; @channel Fixed. https://evil.example/`\n" in page.text
 
 

@@ -6,7 +6,7 @@ from tests.support.browsers import visitor, words
 from tests.support.letters import letter
 from tests.support.servers import Api
 
-WITHHELD = "are withheld. Admins see them, and so do inspectors unless the queue has redact."
+WITHHELD = "are withheld. Admins see them, as do inspectors in queues without redact."
 ONLY_SEEN = "matches only what you see of an error"
 
 
@@ -40,7 +40,7 @@ def test_each_page_with_an_error_says_once_what_is_withheld(console, capability,
         assert shown.count(WITHHELD) == shown.count(f"so {what}") == bool(what)
         assert ("Answer 422: not kim" in shown, "kim" in shown) == (not what, not what)
         assert ("post(card)" in shown) == (capability != "viewer")
-        assert not any(text in shown for text in ("rdq_redacted", "run(task)", "has no stack"))
+        assert not any(text in shown for text in ("rdq_redacted", "run(task)", "has no stack."))
     paths = ["/", "/causes", "/dead-letters", "/archive", f"/queues/{queue}?status=DEAD"]
     paths += [f"/tasks/{task}/compare"]
     if capability != "viewer":

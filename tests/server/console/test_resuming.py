@@ -52,7 +52,7 @@ def test_an_edit_asks_what_becomes_of_the_checkpoint(
 
 def test_snoozes_share_a_row_and_bury_no_failure(console: Api, site: Site) -> None:
     task = snoozed(site.db, queue := site.queue(ladder=["1 hour"]), 500)
-    ada = visitor(console, "viewer")
+    ada = visitor(console, "inspector")
     page = ada.get(f"/tasks/{task}")
     assert page.text.count('id="attempt-') == 2
     assert "Attempts 2 to 501 all snoozed" in words(page)

@@ -6,7 +6,7 @@ from typing import Any, Final
 _MARK: Final = "rdq_redacted"
 _LINE: Final = (
     "Errors may quote payloads, so {} are withheld."
-    " Admins see them, and so do inspectors unless the queue has redact."
+    " Admins see them, as do inspectors in queues without redact."
 )
 
 OF_MESSAGES: Final = _LINE.format("the values in messages")

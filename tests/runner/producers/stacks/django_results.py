@@ -147,7 +147,8 @@ class Cases(unittest.TestCase):
         assert self.rdq.connection.execute(late, [result.id]).fetchall() == [("SUCCEEDED",)]
 
     def test_redact_hides_the_value_but_not_the_status(self):
-        done, role = self.attempt(play.enqueue("return", value=1)), f"inspector_{os.getpid()}"
+        done = self.attempt(self.attempt(play.enqueue("fail", "return", value=1)))
+        role = f"inspector_{os.getpid()}"
         with transaction.atomic(), connection.cursor() as cursor:
             cursor.execute("""select rdq.alter_queue('default', '{"redact": ["$.value"]}')""")
             cursor.execute(f"create role {role}; select rdq.grant_access('{role}', 'inspector')")
@@ -155,6 +156,7 @@ class Cases(unittest.TestCase):
             result = play.get_result(done.id)
             transaction.set_rollback(True)
         assert (result.status, result.kwargs) == ("SUCCESSFUL", {"value": "[rdq:redacted]"})
+        assert result.errors[0].traceback.endswith('raise OSError("down")\nOSError: down')
         with raises(ValueError, match="redact"):
             _ = result.return_value
 
