@@ -120,6 +120,11 @@ declare
     -- For former_tables.sql. Whoever reads those tables begins with this one.
     when loads_functions and current_setting('rdq.keeps_former_tables', true) is distinct from 'on' then '{redrive_run}'
   end::name[];
+  -- Step 0072 is still to come. It takes SHARE UPDATE EXCLUSIVE on many tables, and must not wait for a vacuum then.
+  ends_sampling constant boolean := exists (
+    select from pg_attribute a
+    where a.attrelid = to_regclass('rdq.task') and a.attname = 'payload' and a.attstattarget is distinct from 0
+  );
   timeout constant interval := current_setting('lock_timeout');
   last_deadline constant timestamptz := clock_timestamp() + 12 * timeout;
   deadline timestamptz := clock_timestamp() + timeout;
@@ -177,6 +182,13 @@ begin
     where c.relnamespace = 'rdq'::regnamespace and pg_has_role(c.relowner, 'usage')
   ) l
   where l.mode is not null;
+  -- The lock on the tables that are left out is a mutex of calls (base/mutex.sql).
+  select concat_ws('; ', against_vacuum,
+    'lock table ' || string_agg(format('rdq.%I', c.relname), ', ') || ' in share update exclusive mode')
+  into against_vacuum
+  from pg_class c
+  where ends_sampling and c.relnamespace = 'rdq'::regnamespace and c.relkind = 'r' and pg_has_role(c.relowner, 'usage')
+    and c.relname not in ('access', 'low_water', 'queue_count');
 
   -- Calls lock tables in different orders, so any order of ours could deadlock. So we try in rounds. In each round we
   -- wait in the lock's queue only for the first lock. For the others we poll and sleep: PostgreSQL sees no deadlock
@@ -188,7 +200,7 @@ begin
     begin
       -- First get autovacuum out of the way. SHARE UPDATE EXCLUSIVE blocks no call, so we can wait for it long enough
       -- for PostgreSQL to cancel an autovacuum.
-      if against_vacuum is not null then
+      if against_vacuum <> '' then
         perform set_config('lock_timeout', greatest(1, ceil(1000 * extract(epoch from deadline - clock_timestamp())))::text, true);
         execute against_vacuum;
       end if;

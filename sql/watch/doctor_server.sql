@@ -220,7 +220,12 @@ as $$
   with width as materialized (
     select
       a.attrelid, a.attnum,
-      coalesce((1 - s.null_frac) * s.avg_width, case when a.attlen > 0 then a.attlen else 32 end) as bytes
+      coalesce(
+        case when a.attstattarget = 0 and pg_total_relation_size(c.oid) > least_bytes
+          then rdq._sampled_width(c.oid, a.attname)
+        end,
+        (1 - s.null_frac) * s.avg_width, case when a.attlen > 0 then a.attlen else 32 end
+      ) as bytes
     from pg_class c
     join pg_attribute a on a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped
     left join pg_stats s on s.schemaname = 'rdq' and s.tablename = c.relname and s.attname = a.attname
@@ -258,6 +263,26 @@ as $$
       from width w
       where w.attrelid = r.table and (r.columns is null or w.attnum = any (r.columns))
     )
+$$;
+
+-- Returns the bytes that a column without statistics takes in a row, on average; null if it finds no row.
+create or replace function rdq._sampled_width(relation regclass, column_name name) returns real
+language plpgsql stable
+as $$
+declare
+  sample_pages constant integer := 100;
+  pages constant bigint := pg_relation_size(relation) / current_setting('block_size')::integer;
+  -- A larger value is stored out of line, and the row has a pointer to it.
+  most_inline constant integer := 2032;
+  pointer_bytes constant integer := 18;
+  width real;
+begin
+  execute format(
+    'select avg(case when v.bytes > $1 then $2 else coalesce(v.bytes, 0) end)
+    from %s t tablesample system ($3) repeatable (0), pg_column_size(t.%I) v (bytes)', relation, column_name
+  ) into width using most_inline, pointer_bytes, 100.0 * sample_pages / greatest(pages, sample_pages);
+  return width;
+end
 $$;
 
 -- Returns what the server knows about each table: its live and dead rows, after how many dead rows autovacuum

@@ -17,7 +17,9 @@ BLOCKED = """
 select distinct c.relname
 from pg_locks l
 join pg_class c on c.oid = l.relation and c.relkind = 'r'
-where l.pid = pg_backend_pid() and l.mode not in ('AccessShareLock', 'RowExclusiveLock')"""
+where l.pid = pg_backend_pid() and l.mode not in ('AccessShareLock', 'RowExclusiveLock', %s)"""
+# What begin.sql locks for a step by itself. This lock blocks no call.
+TAKEN_BEFORE = {"0072.no_samples": "ShareUpdateExclusiveLock"}
 
 
 def test_a_step_only_adds_and_stops_one_table_at_most(bare):
@@ -30,7 +32,8 @@ def test_a_step_only_adds_and_stops_one_table_at_most(bare):
                 continue
             after = db.execute(RELATIONS).fetchall()
             assert before.items() <= {row[:2] for row in after}, f"{step.id} drops or rewrites"
-            blocked = sorted(name for (name,) in db.execute(BLOCKED) if name in before)
+            locked = db.execute(BLOCKED, [TAKEN_BEFORE.get(step.id, "")])
+            blocked = sorted(name for (name,) in locked if name in before)
             assert blocked == step.tables, step.id
             indexes = {name for name, _, table in after if table in before and name not in before}
             assert indexes == step.indexes.keys(), f"{step.id}: indexes need a step of their own"
