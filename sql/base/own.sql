@@ -85,7 +85,7 @@ as $$
     redrive_many/8, redrive_outlook/1, redrive_progress/1, redrive_slow_start/1, redrive_status/1, redrive_where/15,
     redrive_where/22, release/4, restore_many/3, resume_lane/3, resume_lane_as_seen/4, resume_queue/2,
     resume_queue_as_seen/3, resume_redrive/2, resume_redrive_as_seen/3, retry_now_batch/2, revert_redrive/2,
-    start_purge/13,
+    session_has_ended/2, start_purge/13,
 
     _abandon_places, _admit_new, _adopt_incidents, _adopt_runs, _adopt_tasks, _advance_purge, _advance_purges,
     _advance_redrive, _advance_redrives, _advice_if_hung, _after_extra_attempt, _after_failure, _after_own_attempt,
@@ -120,7 +120,8 @@ as $$
     _lately_run, _latest_letters, _lease_out, _left_of, _lenders, _lent_key, _let_rest, _letter_warnings, _letters,
     _letters_in, _lift_causes, _lift_lanes, _line_ahead, _live_matching, _lock_for_upgrade, _lock_note, _lock_recovery,
     _lock_redrive, _lock_tasks_of_key, _longest_grace, _many, _many_at_once, _marked, _matched_by_queue, _max_out,
-    _may_borrow_key, _may_follow_key, _may_halt, _may_see_run, _missing_privileges, _move_redrive, _move_where,
+    _may_borrow_key, _may_follow_key, _may_halt, _may_read_saved_values, _may_see_run,
+    _missing_privileges, _move_redrive, _move_where,
     _needs_a_person, _needs_canary, _needs_rows, _never_worked, _new_gate, _new_incident, _new_redrive, _new_task,
     _newest, _newest_code_version, _newest_matching, _newest_of_few, _newest_of_fingerprint, _newest_of_queue,
     _newest_read, _news, _next_attempt, _next_attempts, _next_dead, _next_turn_at, _not_before, _note_first_checkpoint,

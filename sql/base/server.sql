@@ -1,7 +1,7 @@
 -- Server: what rdq-server asks under its own login, besides checking tokens: whether a session of the console has
 -- ended, and whether a task exists. Each answer is only a yes or a no.
 --
--- A session is a signed cookie, which the database never sees. Only a sign-out is stored, until the cookie has expired.
+-- A session is a signed cookie, which the database never sees. Only its end is stored, until the cookie has expired.
 
 create or replace function rdq.end_session(id bytea, expires_at timestamptz) returns void
 language plpgsql security definer
@@ -35,10 +35,12 @@ end
 $$;
 
 comment on function rdq.end_session(bytea, timestamptz) is
-'Records that somebody has signed out of the console. No server then accepts a copy of the cookie. `id` (up to 64 bytes)
+'Records that a session of the console has ended. No server then accepts a copy of the cookie. `id` (up to 64 bytes)
 and `expires_at`, the latest end of the session, identify it together. Errors: RD002, RD007.';
 
-create or replace function rdq.session_has_ended(id bytea, expires_at timestamptz) returns boolean
+create or replace function rdq.session_has_ended(
+  id bytea, expires_at timestamptz, role oid default null, began_at timestamptz default null
+) returns boolean
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off
@@ -46,12 +48,21 @@ set plan_cache_mode = force_generic_plan
 as $$
 begin
   perform rdq._require_anywhere('server');
-  return exists (select from rdq.ended_session s where s.expires_at = session_has_ended.expires_at and s.id = session_has_ended.id);
+  return exists (select from rdq.ended_session s where s.expires_at = session_has_ended.expires_at and s.id = session_has_ended.id)
+    -- A revocation leaves a session with fewer rights, or none. It must not get them back. Reads audit_by_queue.
+    or coalesce((
+      select min(a.at) filter (where a.action = 'revoke_access') < max(a.at) filter (where a.action = 'grant_access')
+      from rdq.audit a
+      where a.queue is null and a.at > began_at and case when a.action in ('grant_access', 'revoke_access') then
+        pg_has_role(role, to_regrole(coalesce(a.after, a.before) ->> 'role'), 'usage')
+      end
+    ), false);
 end
 $$;
 
-comment on function rdq.session_has_ended(bytea, timestamptz) is
-'Tells whether `rdq.end_session` was called with these arguments. A day after `expires_at`, that may be forgotten.
+comment on function rdq.session_has_ended(bytea, timestamptz, oid, timestamptz) is
+'Tells whether `rdq.end_session` was called with this `id` and `expires_at`; a day after `expires_at`, that may be
+forgotten. It is also true if, after `began_at`, `role` has lost a capability and then got one.
 Errors: RD007.';
 
 create or replace function rdq.known_tasks(task_ids uuid[]) returns setof uuid

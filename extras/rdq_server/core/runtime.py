@@ -38,6 +38,8 @@ class Runtime:
         if settings.read_only:
             self.sign_outs = Database(replace(settings, read_only=False, pool_size=1))
         self._pools = {self.database.pool, self.workers.database.pool, self.sign_outs.pool}
+        self.other_works: list[Callable[[], Awaitable[None]]] = []
+        """Further background work, which the parts of a server add before `start`."""
         self._background: list[asyncio.Task[None]] = []
 
         def pools(figure: str) -> Callable[[], int]:
@@ -67,6 +69,7 @@ class Runtime:
             partial(self.wakeups.run, self.database.connector),
             partial(keep_up, self.database, ticks),
             *([partial(keep_counts, self.database)] if ticks else []),
+            *self.other_works,
         ]
         # A mounted server has no block that could own these tasks; aclose waits for them.
         self._background = self._background or [

@@ -1,9 +1,11 @@
 """Finds out who has sent a request, and begins, renews and ends sessions."""
 
+import asyncio
 import hashlib
 import logging
 import secrets
 import time
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final, Literal
 
@@ -27,17 +29,45 @@ if TYPE_CHECKING:
 
 IDLE_SECONDS: Final = 30 * 60
 LONGEST_SECONDS: Final = 8 * 3600
-_CURRENT_ROLE: Final = statements.Statement(
-    "select oid::bigint as id, rolname::text as name,"
-    " rolcanlogin and coalesce(rolvaliduntil > now(), true) as can_log_in"
-    " from pg_catalog.pg_roles where rolname = current_user"
-)
+# PostgreSQL shows no trace of a `nologin` that was undone, so it must be seen while it lasts.
+WATCH_SECONDS: Final = 2
+MOST_MEMBERSHIPS: Final = 40  # a cookie has 4 kB
+_CAN_LOG_IN: Final = "rolcanlogin and coalesce(rolvaliduntil > now(), true)"
+# A membership that is revoked and granted again is a new row, with another xmin.
+_MEMBERSHIP: Final = "concat_ws('/', m.roleid, m.member, m.xmin)"
+_CURRENT_ROLE: Final = f"""
+    select oid::bigint as id, rolname::text as name, {_CAN_LOG_IN} as can_log_in,
+      extract(epoch from clock_timestamp())::float8 as checked_at
+    from pg_catalog.pg_roles where rolname = current_user"""
+# Those that give the role its rights, and those that let the server act as the role.
+_MEMBERSHIPS: Final = f"""
+    select {_MEMBERSHIP} as membership from pg_catalog.pg_auth_members m
+    where pg_has_role(m.member, 'member')
+      or pg_has_role(session_user, m.member, 'member')
+        and pg_has_role(m.roleid, current_user, 'member')
+    order by pg_has_role(m.member, 'member') limit {MOST_MEMBERSHIPS}"""
+_HAS_ENDED: Final = f"""
+    select
+      rdq.session_has_ended(%(id)s, %(expires_at)s, %(role)s::oid, to_timestamp(%(checked_at)s))
+      or exists (
+        select from unnest(%(memberships)s::text[]) was
+        join pg_catalog.pg_auth_members m
+          on (m.roleid, m.member) = (split_part(was, '/', 1)::oid, split_part(was, '/', 2)::oid)
+        where {_MEMBERSHIP} <> all (%(memberships)s::text[])
+      ) as has_ended"""
+_LOCKED_OUT: Final = f"""
+    select oid::bigint as id from pg_catalog.pg_roles
+    where oid = any (%(ids)s::bigint[]::oid[]) and not ({_CAN_LOG_IN})"""
 
 Way = Literal["password", "oidc"]
 
 
 class Session(msgspec.Struct, frozen=True):
-    """The content of the cookie. By `role_id`, a later role of the same name is another role."""
+    """The content of the cookie. By `role_id`, a later role of the same name is another role.
+
+    What is revoked never comes back to it: it ends if one of its `memberships` is granted again, or
+    a capability that its role has lost after `checked_at`, its beginning by the database's clock.
+    """
 
     way: Way
     role: str
@@ -45,6 +75,8 @@ class Session(msgspec.Struct, frozen=True):
     actor: str
     began_at: float
     used_at: float
+    checked_at: float | None = None
+    memberships: tuple[str, ...] = ()
 
     def has_expired(self) -> bool:
         """Tell whether it has been idle for too long, or is too old."""
@@ -67,6 +99,8 @@ class SignIn:
         self.cookie = Cookie("rdq-session", Session, keys)
         self._sign_outs = service.sign_outs
         self._ended_here: Recent[tuple[bytes, datetime], None] = Recent()  # and not recorded
+        self._watched: Recent[tuple[bytes, datetime], Session] = Recent()
+        service.other_works.append(self._watch)
         self._passwords = Passwords(service.database.connector)
         self.takes_passwords = ways.takes_passwords(self._settings)
         self.provider: Provider | None = None
@@ -85,9 +119,12 @@ class SignIn:
             return None
         person = Person(session.role, session.actor)
         role = await self._role(person)
-        if role is None or role["id"] != session.role_id or not self._still_counts(session, role):
+        if role is None or role["id"] != session.role_id or _is_locked_out(session, role):
+            await self._end(session)  # or it would work again when the role is restored
             return None
-        request.scope.update({"rdq.session": session, "rdq.renew": _is_by_hand(request)})
+        if not self._accepts(session):
+            return None
+        self._keep(request, session, renews=_is_by_hand(request))
         return person
 
     def renew(self, request: Request, response: Response) -> None:
@@ -115,14 +152,42 @@ class SignIn:
         if not self._settings.session_keys:
             hint = "Give every server the same RDQ_SERVER_SESSION_KEYS."
             log(logging.WARNING, "the session key is random, and ends with this process", hint=hint)
-        session = Session(way, person.role, role["id"], person.actor, now, now)
-        request.scope.update({"rdq.session": session, "rdq.renew": True})
+        rows = await self._database.rows(person, statements.Statement(_MEMBERSHIPS))
+        memberships = tuple(row["membership"] for row in rows)
+        session = Session(
+            way, person.role, role["id"], person.actor, now, now, role["checked_at"], memberships
+        )
+        self._keep(request, session, renews=True)
         return person
 
     async def end(self, request: Request) -> bool:
         """End the session, with all copies of its cookie. Return whether all servers know that."""
-        if (session := self.cookie.read(request)) is None:
-            return True
+        session = self.cookie.read(request)
+        return session is None or await self._end(session)
+
+    def _keep(self, request: Request, session: Session, renews: bool) -> None:
+        request.scope.update({"rdq.session": session, "rdq.renew": renews})
+        if session.way == "password":
+            self._watched[session.key()] = msgspec.structs.replace(session, used_at=time.time())
+
+    async def _watch(self) -> None:
+        """End the sessions that this process has seen if their logins are locked out."""
+        while True:
+            await asyncio.sleep(WATCH_SECONDS)
+            for key in [key for key, session in self._watched.items() if session.has_expired()]:
+                del self._watched[key]
+            if sessions := list(self._watched.values()):
+                ids = [session.role_id for session in sessions]
+                # In an outage nobody can change a role, and the other background work logs it.
+                with suppress(errors.Error):
+                    asking = statements.Statement(_LOCKED_OUT, {"ids": ids})
+                    locked_out = {row["id"] for row in await self._database.rows(None, asking)}
+                    for session in sessions:
+                        if session.role_id in locked_out:
+                            await self._end(session)
+
+    async def _end(self, session: Session) -> bool:
+        self._watched.pop(session.key(), None)
         key, expires_at = session.key()
         ending = statements.call("end_session", id=key, expires_at=expires_at)
         try:
@@ -138,18 +203,24 @@ class SignIn:
     async def _has_ended(self, session: Session) -> bool:
         if (key := session.key()) in self._ended_here:
             return True
-        asking = statements.call("session_has_ended", id=key[0], expires_at=key[1])
-        [row] = await self._database.rows(None, asking)
-        return bool(row["session_has_ended"])
+        values = {
+            "id": key[0],
+            "expires_at": key[1],
+            "role": session.role_id,
+            "checked_at": session.checked_at or session.began_at,
+            "memberships": list(session.memberships),
+        }
+        [row] = await self._database.rows(None, statements.Statement(_HAS_ENDED, values))
+        return bool(row["has_ended"])
 
     async def _vouched_for(self, request: Request) -> Person | None:
         if self._settings.identify and (named := await self._settings.identify(request)):
             return Person(*named)
         return proxy.named_by_proxy(request, self._settings)
 
-    def _still_counts(self, session: Session, role: Row) -> bool:
+    def _accepts(self, session: Session) -> bool:
         if session.way == "password":
-            return self.takes_passwords and bool(role["can_log_in"])
+            return self.takes_passwords
         return self.provider is not None and session.role in self._settings.group_roles.values()
 
     async def _usable_role(self, person: Person) -> Row:
@@ -160,10 +231,14 @@ class SignIn:
 
     async def _role(self, person: Person) -> Row | None:
         try:
-            roles = await self._database.rows(person, _CURRENT_ROLE)
+            roles = await self._database.rows(person, statements.Statement(_CURRENT_ROLE))
         except errors.Unauthenticated:
             return None
         return next((role for role in roles if role["name"] == person.role), None)
+
+
+def _is_locked_out(session: Session, role: Row) -> bool:
+    return session.way == "password" and not role["can_log_in"]
 
 
 def _is_by_hand(request: Request) -> bool:

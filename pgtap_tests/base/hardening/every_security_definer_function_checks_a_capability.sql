@@ -27,7 +27,7 @@ create temporary table argument (key text primary key, value text);
 insert into argument values
   ('text', 'hidden'), ('text[]', '{hidden}'), ('bytea', '1'), ('bytea[]', '{1}'), ('json', '{}'), ('jsonb', '{}'), ('jsonb[]', '{"{}"}'),
   ('integer', '1'), ('integer[]', '{1}'), ('double precision', '1'), ('boolean', 'true'), ('boolean[]', '{true}'),
-  ('oid[]', '{}'), ('interval', '1 hour'), ('timestamp with time zone', now() + interval '1 hour'),
+  ('oid', '10'), ('oid[]', '{}'), ('interval', '1 hour'), ('timestamp with time zone', now() + interval '1 hour'),
   ('task_id', :'task_id'), ('task_ids', array[:'task_id']), ('claim_token', :'claim_token'), ('claim_tokens', array[:'claim_token']),
   ('run_id', :'run_id'), ('redrive_id', :'run_id'), ('purge_id', md5('purge')), ('prefix', left(:'task_id', 30)),
   ('token_id', (select id from rdq.token)), ('secret_hash', (select secret_hash from rdq.token)),

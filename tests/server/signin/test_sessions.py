@@ -6,6 +6,7 @@ import pytest
 
 from tests.server.signin.visitors import COOKIE, OLD_KEY, Visitor, session
 from tests.support.servers import Api, Site
+from tests.support.waiting import wait_until
 
 
 @pytest.mark.parametrize(
@@ -46,6 +47,35 @@ def test_a_session_ends_with_its_role(visitor: Visitor, strict: Site, change: st
     assert visitor.role() == role
     strict.db.execute(change.format(role=role, login=strict.login))
     assert visitor.ask("/runs").headers["location"].startswith("/sign-in")
+
+
+@pytest.mark.parametrize(
+    ("change", "restore"),
+    [
+        ("revoke {role} from {login}", "grant {role} to {login}"),
+        ("revoke lookers from {role}", "grant lookers to {role}"),
+        (
+            "select rdq.revoke_access('{role}', 'inspector')",
+            "select rdq.grant_access('{role}', 'inspector')",
+        ),
+        ("alter role {role} nologin", "alter role {role} login"),
+    ],
+)
+def test_a_session_stays_ended_when_its_role_is_restored_before_its_next_request(
+    visitor: Visitor, strict: Site, change: str, restore: str
+) -> None:
+    role = strict.role("inspector")
+    strict.db.execute(f"grant lookers to {role}")
+    visitor.sign_in(role)
+    assert visitor.role() == role
+    ended = strict.value("select count(*) from rdq.ended_session")
+    strict.db.execute(change.format(role=role, login=strict.login))
+    if "nologin" in change:
+        wait_until(lambda: strict.value("select count(*) from rdq.ended_session") > ended)
+    strict.db.execute(restore.format(role=role, login=strict.login))
+    assert visitor.ask("/runs").headers["location"].startswith("/sign-in")
+    visitor.sign_in(role)
+    assert visitor.role() == role
 
 
 @pytest.mark.parametrize(
