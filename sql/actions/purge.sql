@@ -34,7 +34,7 @@ $$;
 
 comment on function rdq.purge(uuid, text) is
 'Deletes a task with its payload and its history. It must be `DEAD`, archived or not, or `SUCCEEDED`. The audit keeps its
-id, handler and status, and any payloads that were edited, until `rdq.erase_many` or `rdq.purge_audit` removes them.
+id, handler and status, and who has edited it, when and why, but not the payloads and headers of those edits.
 Errors: RD003, RD004, RD007, RD010.';
 
 -- Deletes those of the tasks that have ended, or only those that died until died_until, and returns them. Stops at
@@ -112,9 +112,32 @@ begin
       select a.queue from rdq.attempt a where a.task_id = s.id and (a.outcome = 'SUCCEEDED') is true limit 1
     ) a;
     stacks := stacks || rdq._delete_tasks(dead || succeeded, is_bulk => true);
+    perform rdq._forget_patches(dead || succeeded)
+    where rdq._may_be_audited(array[batch[1], batch[cardinality(batch)]]);
   end loop;
   if stacks is not null then
     perform rdq._collect_stacks(stacks);
   end if;
+end
+$$;
+
+-- Removes the patch of each redrive that has edited one of these deleted tasks, and has ended. The audit still has the
+-- edits of its other tasks. A run that is locked keeps its patch until _forget_runs() comes to it.
+create or replace function rdq._forget_patches(task_ids uuid[]) returns void
+language plpgsql
+-- Runs with the settings of _purge().
+as $$
+declare
+  runs constant uuid[] := array(
+    select (a.filter ->> 'redrive_id')::uuid from rdq.audit a where a.task_id = any (task_ids) and a.action = 'redrive'
+  );
+begin
+  update rdq.run r
+  set patch = null
+  where r.run_id = any (array(
+    select o.run_id from rdq.run o
+    where o.run_id = any (runs) and o.patch is not null and o.state in ('DONE', 'CANCELLED')
+    for update skip locked
+  ));
 end
 $$;

@@ -165,7 +165,7 @@ begin
   if (
     select count(distinct (
       r.verb, r.states, r.is_listed, r.edit, r.edits_hash, r.clear_checkpoint,
-      case when known.forgotten_at is null then r.patch::text end,
+      case when known.patch is not null then r.patch::text end,
       r.to_queue, r.to_handler, r.to_handler_version, (r.filter ->> 'since')::timestamptz, (r.filter ->> 'until')::timestamptz,
       r.filter - array['since', 'until', 'whole_in', case when r.filter ? 'cause' then 'fingerprints' end,
         case when r.is_listed then 'queue' end]

@@ -3,7 +3,7 @@
 -- Every change by an operator, every automatic halt and every deletion writes a row, with the values before and after.
 -- A call that is refused, or changes nothing, writes none. Nobody can change these rows, not even the owner. Old ones
 -- are deleted by rdq.purge_audit, and rdq.erase_many removes a person's data from them. Both record that too,
--- and so does rdq.reset, which deletes them all.
+-- and so does rdq.reset, which deletes them all. What an edit has copied from a task goes with that task.
 
 create or replace function rdq.purge_audit(older_than interval, reason text default null, max_rows integer default 10000)
 returns bigint
@@ -93,14 +93,28 @@ begin
 end
 $$;
 
--- A trigger that refuses (RD007) to update or truncate the audit, even for the owner. The one exception is an update by
--- rdq.erase_many, in a transaction that has recorded the erasure in the audit.
+-- Returns "before" or "after" of a row about a task, without that task's payload, headers and lane. The keys stay,
+-- because "payload" is what marks a row as the record of an edit.
+create or replace function rdq._without_contents(record jsonb) returns jsonb
+language sql immutable parallel safe
+return record || (
+  select coalesce(jsonb_object_agg(k.key, null) || jsonb_object_agg('erased', true), '{}')
+  from unnest('{payload, headers, lane}'::text[]) k (key)
+  where record -> k.key <> 'null'
+);
+
+-- A trigger that refuses (RD007) to update or truncate the audit, even for the owner. The exceptions are the update of
+-- _forget_edits(), and one by rdq.erase_many, in a transaction that has recorded the erasure in the audit.
 create or replace function rdq._refuse_audit_change() returns trigger
 language plpgsql
 as $$
 begin
-  if tg_op = 'UPDATE' and tg_name = 'audit_is_append_only' and current_setting('rdq.erasing', true) = 'on' and exists (
-    select from rdq.audit a where a.at >= transaction_timestamp() and a.action = 'erase' and a.after ->> 'transaction' = pg_current_xact_id()::text
+  if tg_op = 'UPDATE' and tg_name = 'audit_is_append_only' and current_setting('rdq.erasing', true) = 'on' and (
+    current_setting('rdq.forgetting', true) = pg_current_xact_id()::text or exists (
+      select from rdq.audit a
+      where a.at >= transaction_timestamp() and a.action = 'erase'
+        and a.after ->> 'transaction' = pg_current_xact_id()::text
+    )
   ) then
     return null;
   end if;

@@ -62,3 +62,8 @@ return regexp_replace(words collate "C", '[{]([^|]*)[|]([^}]*)[}]', case count w
 create or replace function rdq._utc_minute(moment timestamptz) returns text
 language sql stable
 return to_char(moment at time zone 'UTC', 'YYYY-MM-DD HH24:MI "UTC"');
+
+-- Returns the JSON text that stands for a hidden value.
+create or replace function rdq._redaction_mark() returns text
+language sql immutable
+return '"[rdq:redacted]"';

@@ -333,3 +333,25 @@ as $$
   from rdq.queue_setting s
   where s.queue = _recover_setting.queue collate "C" and s.setting = 'recover' and s.value <> 'null'
 $$;
+
+-- Returns settings without the queue and handler of those targets that the caller may neither see nor submit to.
+create or replace function rdq._shown_targets(settings jsonb) returns jsonb
+language plpgsql stable strict security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  mark constant jsonb := rdq._redaction_mark();
+  known constant text[] := rdq._known_patterns();
+begin
+  return settings || coalesce((
+    select jsonb_object_agg(s.name, settings -> s.name || jsonb_build_object('queue', mark, 'handler', mark))
+    from unnest(rdq._target_settings()) s (name)
+    where settings -> s.name ? 'queue' and not rdq._permitted(settings -> s.name ->> 'queue', known)
+  ), '{}');
+end
+$$;
+
+-- Returns the patterns of the queues that the caller may see, or submit to; null means all.
+create or replace function rdq._known_patterns() returns text[]
+language sql stable
+return rdq._queue_patterns('viewer') || rdq._queue_patterns('producer');

@@ -1,4 +1,4 @@
--- The audit of an erasure. This is the one place that changes rows of the audit: it removes payloads and masks terms,
+-- The audit of an erasure. It removes payloads from the rows of the audit and masks terms,
 -- and leaves who did what, when, and to how many. erase.sql explains the arguments.
 
 -- Returns a row of the audit with the matches of `pattern` replaced by "[erased]". is_traced says that the row is about

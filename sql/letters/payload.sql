@@ -176,16 +176,11 @@ begin
   if rdq._permitted(queue, rdq._queue_patterns('admin')) then
     return '{}';
   end if;
-  -- If the queue has been dropped, hide everything ('$'): the audit still has its payloads, but its setting redact is
-  -- gone.
+  -- If the queue has been dropped, hide everything ('$'): the audit still has the payloads of tasks that were moved out of
+  -- it, but its setting redact is gone.
   return coalesce((select q.redact from rdq.queue q where q.queue = _hidden_paths.queue collate "C"), '{$}');
 end
 $$;
-
--- Returns the JSON text that stands for a hidden value.
-create or replace function rdq._redaction_mark() returns text
-language sql immutable
-return '"[rdq:redacted]"';
 
 -- Returns a payload in which the values at these paths are replaced by _redaction_mark(), or null if nothing in it is
 -- hidden. Hides all of a payload that is not a JSON object or array of at most 1 MiB and about 20,000 values.

@@ -468,18 +468,22 @@ set plan_cache_mode = force_generic_plan
 as $$
   select
     'error', s.queue,
-    case when t.is_gone
-      then format('%s names queue "%s", which does not exist', s.setting, t.name)
+    case
+      when t.is_hidden then format('%s cannot submit to a queue that you may not see', s.setting)
+      when t.is_gone then format('%s names queue "%s", which does not exist', s.setting, t.name)
       else format('%s cannot submit to queue "%s"%s', s.setting, t.name,
         ' (' || rdq._one_line(rdq._shown_message(s.problem, s.queue)) || ')')
     end || coalesce('; ' || rdq._with_noun(nullif(w.events, 0), 'event is', 'events are') || ' kept until that is fixed', ''),
-    case when t.is_gone
+    case
+      when t.is_hidden then 'select * from rdq.doctor();  -- as a role that may see all queues'
+      when t.is_gone
       then format('select rdq.create_queue(%L);  -- or discard the events: select rdq.alter_queue(%L, ''{"%s": null}'');', t.name, s.queue, s.setting)
       else format('select * from rdq.tick(queues => array[%L]);  -- tries again; if it fails, the doctor says why', s.queue)
     end
   from rdq.event_target s
   cross join lateral (
-    select s.target ->> 'queue' as name, (select q.queue from rdq.queue q where q.queue = s.target ->> 'queue') is null as is_gone
+    select s.target ->> 'queue' as name, (select q.queue from rdq.queue q where q.queue = s.target ->> 'queue') is null as is_gone,
+      not rdq._permitted(s.target ->> 'queue', (select rdq._known_patterns())) as is_hidden
   ) t
   cross join lateral (
     -- The events that wait in the outbox. One with a key may simply be waiting for the next tick, so it counts as stuck

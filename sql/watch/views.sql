@@ -16,7 +16,9 @@ left join lateral (
   where s.queue = q.queue and s.setting in ('dedupe_while', 'recover', 'handlers')
 ) o (settings) on true
 left join lateral (
-  select jsonb_object_agg(s.setting, s.target) from rdq.event_target s where s.queue = q.queue and s.target is not null
+  select rdq._shown_targets(jsonb_object_agg(s.setting, s.target))
+  from rdq.event_target s
+  where s.queue = q.queue and s.target is not null
 ) e (targets) on true
 where (select rdq._queue_patterns('viewer')) is null
   or q.queue like any ((select rdq._queue_patterns('viewer'))::text[]);
@@ -25,7 +27,8 @@ comment on view rdq.queues is
 'The queues and their settings. A null `ladder`, `handler_timeout` or `give_up_after` means none; a null
 `keep_succeeded` or `keep_dead` means for ever. A null `max_running`, `lane_max_running`, `lane_per_second` or
 `breaker` means no such limit; a null `lane_burst` is a tenth of the rate, rounded up. A null `on_dead` or `on_event`
-means no such events. `rdq.queue_settings` has the same as one JSON object.';
+means no such events; its `queue` and `handler` are `[rdq:redacted]` if you may neither see that queue nor submit to it.
+`rdq.queue_settings` has the same as one JSON object.';
 
 create or replace view rdq.queue_settings with (security_barrier) as
 select
@@ -234,18 +237,37 @@ select
   case when p.patterns is null or r.queues is null then r.queues else array(
     select q.queue from unnest(r.queues) q (queue) where q.queue like any (p.patterns)
   ) end as queues,
-  r.concurrency, r.in_flight, r.unreported, r.started_at,
+  r.concurrency, least(r.in_flight, own.tasks) as in_flight,
+  least(r.unreported, own.tasks - least(r.in_flight, own.tasks)) as unreported, r.started_at,
   r.seen_at, r.alive
 from rdq._shown_runner r
 -- With "offset 0", the caller's patterns are read once, and not for each runner and each of its queues.
 cross join (select rdq._queue_patterns('viewer') offset 0) as p (patterns)
+-- A runner reports its totals. If it also serves a queue that the caller may not see, they are cut to its leases in the
+-- caller's queues, which are counted once for all runners, by lease_by_expiry.
+left join lateral (
+  select coalesce(((
+    select jsonb_object_agg(c.runner, c.tasks)
+    from (
+      select l.runner, count(*) as tasks
+      from rdq.lease l
+      where l.queue = any (array(select q.queue from rdq.queues q))
+      group by l.runner
+    ) c
+  ) -> r.runner)::integer, 0)
+  where p.patterns is not null and exists (
+    select from unnest(r.queues) q (queue) where not q.queue like any (p.patterns)
+    union all
+    select from rdq.queue q where r.queues is null and not q.queue like any (p.patterns)
+  )
+) own (tasks) on true
 where p.patterns is null or r.queues is null or exists (
   select from unnest(r.queues) q (queue) where q.queue like any (p.patterns)
 );
 
 comment on view rdq.runners is
 'The runners that were seen in the last day: their queues, how many handlers they run, and how many results they
-have not reported yet. Null `queues` means all queues. `alive` is true if a runner was seen in the last 30
+have not reported yet. Both count only the queues that you may see. Null `queues` means all queues. `alive` is true if a runner was seen in the last 30
 seconds, or is a call of `rdq.work` whose handler is running.';
 
 create or replace view rdq.audit_log with (security_barrier) as
@@ -254,13 +276,23 @@ select
   case when a.filter ?| '{where,message}' then rdq._shown_filter(a.filter) else a.filter end as filter,
   a.affected, a.reason,
   case
-    when a.action in ('redrive', 'revert') and a.before ? 'payload'
-      then a.before || '{"payload": null}' || rdq._payload_fields(a.queue, decode(a.before ->> 'payload', 'base64'))
+    when a.action in ('redrive', 'revert') then case
+      when (select t.id from rdq.task t where t.id = a.task_id) is null then rdq._without_contents(a.before)
+      when a.before ? 'payload'
+        then a.before || '{"payload": null}' || rdq._payload_fields(a.queue, decode(a.before ->> 'payload', 'base64'))
+      else a.before
+    end
+    when a.before ?| '{on_dead,on_event}' then rdq._shown_targets(a.before)
     else a.before
   end as before,
   case
-    when a.action in ('redrive', 'revert') and a.after ? 'payload'
-      then a.after || '{"payload": null}' || rdq._payload_fields(a.queue, decode(a.after ->> 'payload', 'base64'))
+    when a.action in ('redrive', 'revert') then case
+      when (select t.id from rdq.task t where t.id = a.task_id) is null then rdq._without_contents(a.after)
+      when a.after ? 'payload'
+        then a.after || '{"payload": null}' || rdq._payload_fields(a.queue, decode(a.after ->> 'payload', 'base64'))
+      else a.after
+    end
+    when a.after ?| '{on_dead,on_event}' then rdq._shown_targets(a.after)
     else a.after
   end as after,
   a.login
@@ -282,4 +314,4 @@ comment on view rdq.audit_log is
 'What operators, admins and retention have changed, newest first: who, when, what, how many and why, with the
 values before and after. `actor` is the setting `rdq.actor`, or otherwise the user of the session. `login` is always
 the user of the session. The `payload` of an edit is null unless you are an inspector of the queue, and is redacted
-as in `rdq.envelope`.';
+as in `rdq.envelope`. Once the task is deleted, its `payload`, `headers` and `lane` are null, and `erased` is true.';

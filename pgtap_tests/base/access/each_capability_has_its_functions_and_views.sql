@@ -55,12 +55,12 @@ select pg_temp.can('worker', '{version,revision,my_access,exchange,claim,heartbe
   sent_to,source_findings,source_problem,hold_back,unread,unread_behind,sighted,settle_read,
   withhold,letters_to_review,review_letters,left_out,source_groups,group_warnings}');
 select pg_temp.can('viewer', '{version,revision,my_access,tasks,queues,queue_settings,queue_stats,recent_queue_stats,refresh_queue_stats,dead_letters,
-  dead_letter_trends,code_versions,cause_notes,cause_name,cause_kind,cause_standing,history,envelope,dlq_export,fingerprint,audit_log,audit_verb,recoveries,runs,run_status,run_tasks,run_parameters,endpoints,runners,doctor,
+  dead_letter_trends,code_versions,cause_notes,cause_name,cause_kind,cause_standing,history,envelope,errors_are_redacted,dlq_export,fingerprint,audit_log,audit_verb,recoveries,runs,run_status,run_tasks,run_parameters,endpoints,runners,doctor,
   declared_policies,handler_policies,
   causes,failures,find_cause,cause_advice,describe_schedule,lane_tasks,retry_groups,retry_list,attempt_limit,queue_overview,queue_health,snooze_stats,running_tasks,recovering_tasks,help,failing_runners,
   lanes,lane_status,lane_health,lane_stats,why,why_waiting,dlq_list,dlq_groups,dlq_recent,dlq_totals,dlq_timeline,full_id,search,retention_summary,grants,sources,awaited,origin_of,archived_groups,archived_letters}');
 select pg_temp.can('operator', '{version,revision,my_access,tasks,queues,queue_settings,queue_stats,recent_queue_stats,refresh_queue_stats,dead_letters,
-  dead_letter_trends,code_versions,cause_notes,cause_name,cause_kind,cause_standing,history,envelope,dlq_export,fingerprint,audit_log,audit_verb,recoveries,runs,run_status,run_tasks,run_parameters,endpoints,runners,doctor,redrive,purge,
+  dead_letter_trends,code_versions,cause_notes,cause_name,cause_kind,cause_standing,history,envelope,errors_are_redacted,dlq_export,fingerprint,audit_log,audit_verb,recoveries,runs,run_status,run_tasks,run_parameters,endpoints,runners,doctor,redrive,purge,
   rehearse,payloads,in_common,dlq_in_common,
   preview_run,start_run,advance_run,pause_run,resume_run,cancel_run,alter_run,revert_run,stop_recovery,resume_recovery,
   cancel,retry_now,correct_times,set_checkpoint,pause_queue,resume_queue,reclaim,tick,upkeep,
@@ -93,7 +93,7 @@ select is(
        _drop_temporary,_type_uses,_try_to_drop,_closing_commands,_close_others,_has_json_cast,_plan_with,
        _strings_of_relations,_uses_row_type,_other_input,_may_have_input_literal}'))
      and has_function_privilege('rdq_test_' || c.name, p.oid, 'execute')),
-  '{_as_jsonb,_as_text,_busy_runners,_cause_names,_causes,_changed_role,_check_rehearsal,_doctor,_hidden_by_queue,_lane_names,_lane_states,_may_see_redrive,_payload_fields,_queue_patterns,_recover_until,_retry_fingerprint,_sent_at,_sent_from,_sent_span,_server_id,_settings_to_rehearse,_shown_filter,_shown_payload,_spent,_stamp,_stored_role,_task_to_rehearse,_try_to_drop_as_owner,_visible_activity}',
+  '{_as_jsonb,_as_text,_busy_runners,_cause_names,_causes,_changed_role,_check_rehearsal,_doctor,_hidden_by_queue,_lane_names,_lane_states,_may_see_redrive,_payload_fields,_queue_patterns,_recover_until,_redacted_message,_retry_fingerprint,_sent_at,_sent_from,_sent_span,_server_id,_settings_to_rehearse,_shown_filter,_shown_message,_shown_payload,_shown_targets,_spent,_stamp,_stored_role,_task_to_rehearse,_try_to_drop_as_owner,_visible_activity,_whole_in,_without_contents}',
   'of the private functions only those that views or the callers of handlers call');
 
 select * from finish();

@@ -9,7 +9,7 @@ from (
   values
     ('{due, lease, dead, archived}', 'whoever deletes a task has first taken its ticket, which is the lock'),
     ('{dedupe}', 'only a live task holds a key, and a withdrawal frees it with the ticket'),
-    ('{audit}', 'it is the record of the deletion; only an erasure or rdq.purge_audit changes it'),
+    ('{audit}', 'it is the record of the deletion; only the contents of edits go with the task'),
     ('{stopping}', 'the handler may still run, and counts for limits until the row expires'),
     ('{claim_request}', 'a row is the answer to a claim of several tasks, and a tick deletes it after their leases'),
     ('{batch, run_edit, redriven, retraction}', 'they are a run''s, which has yet to skip or count the task'),

@@ -250,6 +250,8 @@ HARMLESS: Mapping[str, str] = {
     "_whole_in": "select rdq._whole_in()",
     "_shown_message": "select rdq._shown_message('', 'mails', '{}')",
     "_redacted_message": "select rdq._redacted_message('')",
+    "_shown_targets": "select rdq._shown_targets('{}')",
+    "_without_contents": "select rdq._without_contents('{}')",
     "_shown_filter": "select rdq._shown_filter('{}')",
     "_check_handlers": "select rdq._check_handlers('jobs')",
     "_find_handler": "select rdq._find_handler('jobs', 'h')",

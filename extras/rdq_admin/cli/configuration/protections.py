@@ -11,6 +11,7 @@ from rdq_admin.cli.configuration.config_file import Table
 from rdq_admin.cli.configuration.definitions import Row
 
 _FORBID_REPEATS: Final = ("ambiguous_attempts", "vanish_limit")
+_REDACTED: Final = "[rdq:redacted]"
 
 
 def kept(stored: Row, given: Table) -> Row:
@@ -24,6 +25,9 @@ def kept(stored: Row, given: Table) -> Row:
         "lane_by": stored["lane_by"] == "handler"
         and stored["lane_order"] == "strict"
         and "lane_order" not in given,
+        # Whoever may not see a target can neither write it into the file nor set it again.
+        "on_dead": _is_hidden(stored["on_dead"]),
+        "on_event": _is_hidden(stored["on_event"]),
     }
     found = {name: stored[name] for name, does in protects.items() if does and name not in given}
     return found | _ones(stored, given, _FORBID_REPEATS)
@@ -37,6 +41,10 @@ def kept_in_handlers(stored: Row, given: Table) -> dict[str, Row]:
     names = (*_FORBID_REPEATS, "max_attempts")  # a handler's own forbids repeats, unlike a queue's
     ones = {name: _ones(policy, wanted.get(name, {}), names) for name, policy in policies.items()}
     return {name: policy for name, policy in ones.items() if policy}
+
+
+def _is_hidden(target: object) -> bool:
+    return isinstance(target, Mapping) and target["queue"] == _REDACTED
 
 
 def _ones(stored: object, given: object, names: tuple[str, ...]) -> Row:

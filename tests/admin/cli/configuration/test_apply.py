@@ -410,3 +410,19 @@ def test_a_1_that_is_set_while_apply_begins_stays(apply: Apply, connect: Connect
         wait_until(lambda: applied.done() or operator.execute(blocks).fetchall() == [(True,)])
     applied.result()
     assert settings_of(db)["ambiguous_attempts"] == 1
+
+
+def test_a_target_that_the_admin_may_not_see_is_left_alone(
+    database: str, admin: str, file: Any, db: psycopg.Connection[Any]
+) -> None:
+    target = {"queue": "refunds", "handler": "refund"}
+    db.execute("select rdq.create_queue('refunds')")
+    db.execute("select rdq.create_queue('payments', %s)", [Jsonb({"on_dead": target})])
+    for text in "", 'on_dead = {queue = "refunds", handler = "refund"}':
+        file.write_text(f"[queues.payments]\n{text}")
+        done = in_process("apply", "--config", file, RDQ_DSN=database, PGOPTIONS=f"-c role={admin}")
+        assert done.stdout.splitlines()[-1] == "nothing to change"
+        assert ("left alone" in done.stdout) == (not text)
+        assert "refund" not in done.stdout
+    stored = db.execute("select on_dead from rdq.queues where queue = 'payments'")
+    assert stored.fetchall() == [(target,)]
