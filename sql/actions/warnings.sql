@@ -148,7 +148,7 @@ begin
         (s.overruled, about, '{was|were} withdrawn by {its|their} producer, and may run after a replacement'),
         (s.scheduled, about,
           '{is|are} scheduled for later, and {keeps its|keep their} start: '
-          'to run one now, redrive it alone with a run_at'),
+          'to run one now, redrive it alone with a run_at, after a cancel if it waits already'),
         (s.too_late, about,
           'had a deadline that has passed: {it|each} gets as much time again; check that a late result is still useful'),
         (s.short_span, about,

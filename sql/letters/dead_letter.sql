@@ -52,7 +52,7 @@ comment on function rdq.dlq_list(jsonb, integer, text) is
 'Returns a page of the dead letters that match the filter, newest first. For the next page, give the value of `page` in
 the last row as `after`. Each dead letter is returned once, even if new ones arrive in between.
 
-`filter` is an object with any of these keys. A null is no condition, and an unknown key is refused.
+`filter` is an object with any of these keys. An unknown key is refused. A null is no condition, but is refused as `task_ids`.
 
 - `queue`, `handler`, `error_class`, `dead_reason` and `fingerprint` must be equal. Functions that only read also
   accept the first 4 or more digits of a fingerprint, if no other begins with them.

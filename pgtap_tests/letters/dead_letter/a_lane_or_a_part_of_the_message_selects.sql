@@ -23,7 +23,12 @@ insert into sample values
   ('{"queue": "hooks", "lane": null}', 129, 'a null is no condition');
 insert into sample select jsonb_build_object('task_ids', (array_agg(d.task_id))[1:3]), 3, 'ids' from rdq.dead d;
 
-select plan(count(*)::integer + 18) from sample;
+select plan(count(*)::integer + 19) from sample;
+
+select throws_ok(
+  $$ select rdq.purge(task_id) from rdq.dlq_list('{"task_ids": null}') $$, 'RD002', 'filter.task_ids is null',
+  'a list of no ids does not list all'
+);
 
 select is(
   array[
