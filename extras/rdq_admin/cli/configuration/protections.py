@@ -16,15 +16,15 @@ _REDACTED: Final = "[rdq:redacted]"
 
 def kept(stored: Row, given: Table) -> Row:
     """Return the stored settings that stay, beside those that the file gives."""
+    stays_strict = stored["lane_order"] == "strict" and "lane_order" not in given
     protects = {
         "handlers": bool(stored["handlers"]),
         "redact": bool(stored["redact"]),
         "dedupe_while": stored["dedupe_while"] == "live",
         "lane_order": stored["lane_order"] == "strict",
         # Without it, new tasks would have no lane, and so no order.
-        "lane_by": stored["lane_by"] == "handler"
-        and stored["lane_order"] == "strict"
-        and "lane_order" not in given,
+        "lane_by": stays_strict and stored["lane_by"] == "handler",
+        "lane_on_dead": stays_strict and stored["lane_on_dead"] != "block",
         # Whoever may not see a target can neither write it into the file nor set it again.
         "on_dead": _is_hidden(stored["on_dead"]),
         "on_event": _is_hidden(stored["on_event"]),

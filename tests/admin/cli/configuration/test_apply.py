@@ -350,6 +350,7 @@ PROTECTIONS = {
     "dedupe_while": "live",
     "lane_order": "strict",
     "lane_by": "handler",
+    "lane_on_dead": "park",
     "ambiguous_attempts": 1,
     "vanish_limit": 1,
 }
@@ -372,7 +373,8 @@ def test_protections_stay_and_are_listed_until_the_file_names_them(apply: Apply,
             "nothing to change",
         ]
     assert settings_of(db) == defaults | PROTECTIONS
-    named = [f"{name} = {json.dumps(defaults[name])}" for name in PROTECTIONS if name != "lane_by"]
+    alone = PROTECTIONS.keys() - {"lane_by", "lane_on_dead"}
+    named = [f"{name} = {json.dumps(defaults[name])}" for name in alone]
     assert "left alone" not in apply("\n".join(["[queues.q]", *named])).stdout
     assert settings_of(db) == defaults
 
