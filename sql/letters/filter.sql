@@ -15,7 +15,9 @@ declare
   warning text;
 begin
   -- array_agg() of no rows is null, and people act on what a list returns.
-  perform rdq._check_no_null('{"task_ids": null}') where filter -> 'task_ids' = 'null';
+  if filter -> 'task_ids' = 'null' then
+    perform rdq._check_no_null(filter);
+  end if;
   -- Drop only the keys that are null. The steps below check some values and normalise them, but remove no condition.
   filter := jsonb_strip_nulls(rdq._read_object(
     'filter', case when filter ? 'message' and jsonb_typeof(filter) = 'object' then filter - 'whole_in' else filter end,
