@@ -49,7 +49,6 @@ $$;
 create or replace function rdq._whole_in() returns jsonb
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 declare
   administered constant text[] := rdq._queue_patterns('admin');
