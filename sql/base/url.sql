@@ -14,6 +14,16 @@ return regexp_replace(
   E'(url: /)\\S+', E'\\1', 'g'
 );
 
+-- Returns the URL of an endpoint as the caller may see it. whole_in are the patterns of the queues in which the caller
+-- is a worker, as every admin is; null means all.
+create or replace function rdq._shown_url(url text, queue text, whole_in text[]) returns text
+language sql immutable
+-- Not _without_paths(), for which a URL ends at a quotation mark.
+return case
+  when whole_in is null or queue collate "C" like any (whole_in) then url
+  else substring(url collate "C" from '^env:.*|^[a-z]+://[^/?]+')
+end;
+
 -- Returns the message of an error as it is stored.
 create or replace function rdq._kept_message(message text) returns text
 language plpgsql immutable strict

@@ -190,13 +190,16 @@ and that no worker has reclaimed yet, except those whose handler is still runnin
   rate of the last thousand.';
 
 create or replace view rdq.endpoints with (security_barrier) as
-select e.queue, e.handler, e.url, e.timeout, e.secret, e.response_rules, e.created_at
+select
+  e.queue, e.handler, rdq._shown_url(e.url, e.queue, (select rdq._queue_patterns('worker'))) collate "C" as url,
+  e.timeout, e.secret, e.response_rules, e.created_at
 from rdq.endpoint e
 where (select rdq._queue_patterns('viewer')) is null
   or e.queue like any ((select rdq._queue_patterns('viewer'))::text[]);
 
 comment on view rdq.endpoints is
-'The handlers that are HTTP callbacks. The header fields that are sent along are not shown.';
+'The handlers that are HTTP callbacks. The header fields that are sent along are not shown. Only admins and
+workers of the queue see more of a `url` than its scheme and host, also in the audit.';
 
 -- Returns the runner names of the calls of rdq.work that are now running a handler, if the caller may see one of their
 -- queues.
@@ -283,6 +286,9 @@ select
       else a.before
     end
     when a.before ?| '{on_dead,on_event}' then rdq._shown_targets(a.before)
+    when a.action in ('set_endpoint', 'drop_endpoint') and a.before ? 'url' then a.before || jsonb_build_object(
+      'url', rdq._shown_url(a.before ->> 'url', a.queue, (select rdq._queue_patterns('worker')))
+    )
     else a.before
   end as before,
   case
@@ -293,6 +299,9 @@ select
       else a.after
     end
     when a.after ?| '{on_dead,on_event}' then rdq._shown_targets(a.after)
+    when a.action in ('set_endpoint', 'drop_endpoint') and a.after ? 'url' then a.after || jsonb_build_object(
+      'url', rdq._shown_url(a.after ->> 'url', a.queue, (select rdq._queue_patterns('worker')))
+    )
     else a.after
   end as after,
   a.login

@@ -93,7 +93,7 @@ select is(
        _drop_temporary,_type_uses,_try_to_drop,_closing_commands,_close_others,_has_json_cast,_plan_with,
        _strings_of_relations,_uses_row_type,_other_input,_may_have_input_literal}'))
      and has_function_privilege('rdq_test_' || c.name, p.oid, 'execute')),
-  '{_as_jsonb,_as_text,_busy_runners,_cause_names,_causes,_changed_role,_check_rehearsal,_doctor,_hidden_by_queue,_lane_names,_lane_states,_may_see_redrive,_payload_fields,_queue_patterns,_recover_until,_redacted_message,_retry_fingerprint,_sent_at,_sent_from,_sent_span,_server_id,_settings_to_rehearse,_shown_filter,_shown_message,_shown_payload,_shown_targets,_spent,_stamp,_stored_role,_task_to_rehearse,_try_to_drop_as_owner,_visible_activity,_whole_in,_without_contents}',
+  '{_as_jsonb,_as_text,_busy_runners,_cause_names,_causes,_changed_role,_check_rehearsal,_doctor,_hidden_by_queue,_lane_names,_lane_states,_may_see_redrive,_payload_fields,_queue_patterns,_recover_until,_redacted_message,_retry_fingerprint,_sent_at,_sent_from,_sent_span,_server_id,_settings_to_rehearse,_shown_filter,_shown_message,_shown_payload,_shown_targets,_shown_url,_spent,_stamp,_stored_role,_task_to_rehearse,_try_to_drop_as_owner,_visible_activity,_whole_in,_without_contents}',
   'of the private functions only those that views or the callers of handlers call');
 
 select * from finish();

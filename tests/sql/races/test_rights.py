@@ -251,6 +251,7 @@ HARMLESS: Mapping[str, str] = {
     "_shown_message": "select rdq._shown_message('', 'mails', '{}')",
     "_redacted_message": "select rdq._redacted_message('')",
     "_shown_targets": "select rdq._shown_targets('{}')",
+    "_shown_url": "select rdq._shown_url('https://shop.example/', 'q', '{}')",
     "_without_contents": "select rdq._without_contents('{}')",
     "_shown_filter": "select rdq._shown_filter('{}')",
     "_check_handlers": "select rdq._check_handlers('jobs')",
