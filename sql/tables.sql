@@ -4,6 +4,7 @@
 --
 -- Only rdq's functions write these tables. There are no foreign keys, whose checks would lock a task's row at each step.
 -- Names have collate "C", so that they sort alike in every database. A tick is a call of rdq.tick, the periodic upkeep.
+-- Columns that can hold somebody's data have no statistics: see migrations/0072.no_samples.sql.
 -- These columns mean the same everywhere:
 --
 --   life          how often the task had been redriven; each life has a new budget of attempts

@@ -66,10 +66,10 @@ select is(r.done, 1::bigint, 'a bulk redrive')
 from rdq.start_run('redrive', '{"queue": "q", "dead_reason": "CANCELLED"}', '{"slow_start": false}') r;
 select is(md5(t::text), :'before', 'does not change the task') from rdq.task t;
 
--- The task is gone, what was edited is not.
+-- The task is gone; that it was edited is not.
 select rdq.cancel(:'id');
 select rdq.purge(:'id');
-select is(count(*), 6::bigint, 'the audit keeps the edits of a task that was purged')
+select is(count(*), 6::bigint, 'the audit keeps who has edited a task that was purged')
 from rdq.audit_log a where a.task_id = :'id' and a.before is not null and a.action = 'redrive';
 
 select * from finish();
