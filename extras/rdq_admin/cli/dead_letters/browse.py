@@ -362,7 +362,7 @@ def _describe(envelope: Row, attempts: list[Row], output: Output, now: datetime)
         if dead := envelope["dead"]:
             shown["died_of"] = ": ".join(filter(None, [dead["error_type"], dead["message"]]))
     if "withheld" in shown:  # errors are shown in part, and a line of its own says so
-        shown["withheld"] = [key for key in shown["withheld"] if key != "errors"]
+        shown["withheld"] = [key for key in envelope["withheld"] if key != "errors"]
     shown["attempts"] = attempts[-1]["attempt_no"] if attempts else 0
     shown["payload"] = readable(payload_of(envelope)) if "payload" in envelope else _HIDDEN
     shown |= {n: datetime.fromisoformat(v) for n, v in shown.items() if v and n.endswith("_at")}
