@@ -44,6 +44,7 @@ HEAVY = (
     "runner/schema/test_pooler.py",
     "runner/tasks/test_types.py",
     "sdks",
+    "secrets",
     "server/api/test_openapi.py",
     "server/console/test_every_page.py",
     "server/console/test_night.py",
@@ -182,7 +183,8 @@ REASONS = ("large: ", "waits: ", "repeats: ")
 MAY_SKIP = ("examples/test_languages.py::*[[]csharp]", "admin/cluster/citus/*")
 
 LONG = tuple(
-    f"tests/{name}" for name in ("calls", "proof", "acceptance", "sdks", "brokers", "examples")
+    f"tests/{name}"
+    for name in ("calls", "proof", "acceptance", "sdks", "secrets", "brokers", "examples")
 )
 # Its files share a PostgreSQL, an identity provider and a console.
 SIGN_IN = "tests/server/signin/"
