@@ -111,6 +111,7 @@ as $$
 declare
   -- Python, with its line of source, also in a group. Java and C#. Node.js. Go, whose line before has arguments. SQL.
   frame constant text := E'^[ |]*File "[^"]*", line [0-9]+(?:, in \\S+)?$(?:\n(?: *[|] )?    +[^ |+^~].*)?'
+    || E'|^[ |]*Traceback \\(most recent call last\\):$'
     || E'|^\\s+at [\\w.$/<>@-]+\\([\\w .$:]*\\)$'
     || E'|^\\s+at (?:[\\w.$<> [\\]]+ \\()?\\S+:[0-9]+:[0-9]+\\)?'
     || E'|^\t\\S+[.]go:[0-9]+'
@@ -126,15 +127,16 @@ end
 $$;
 
 -- Returns the keys of a detail that rdq and its workers have written, and that quote nothing, with the mark rdq_redacted.
-create or replace function rdq._redacted_detail(detail jsonb) returns jsonb
+create or replace function rdq._redacted_detail(detail jsonb, outcome text) returns jsonb
 language sql immutable parallel safe
 return '{"rdq_redacted": true}' || coalesce((
   select jsonb_object_agg(d.key, d.value)
   from jsonb_each(case when jsonb_typeof(detail) = 'object' then detail end) d
-  where d.key = any (rdq._mark_keys() || '{rdq_cause, rdq_denial, rdq_recovery, came_back_as, culprit, suspect}')
+  -- Only rdq writes the detail of a success or an expired lease.
+  where outcome in ('SUCCEEDED', 'LEASE_EXPIRED')
+    or d.key = any (rdq._mark_keys() || '{rdq_cause, rdq_denial, rdq_recovery}')
     or jsonb_typeof(d.value) in ('number', 'boolean') and d.key = any (
-      '{status, seconds, sent, resent, reused, exit_code, presumed, snoozes, snoozes_before_progress, other_tasks,
-        other_suspects, suspects_per_worker}'
+      '{status, seconds, sent, resent, reused, exit_code, snoozes, snoozes_before_progress}'
     )
 ), '{}');
 
@@ -154,6 +156,7 @@ as $$
     case
       -- Earlier versions stored a detail at any depth.
       when is_whole then rdq._clip_detail(attempt.detail)
-      when num_nonnulls(attempt.message, attempt.stack, attempt.detail) > 0 then rdq._redacted_detail(attempt.detail)
+      when num_nonnulls(attempt.message, attempt.stack, attempt.detail) > 0
+        then rdq._redacted_detail(attempt.detail, attempt.outcome)
     end
 $$;

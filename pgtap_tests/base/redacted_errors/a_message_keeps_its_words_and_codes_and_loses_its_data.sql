@@ -31,7 +31,7 @@ from (
   values
     ('Python', 'kim',
       E'Traceback (most recent call last):\n  File "a.py", line 3, in f\n    g(x)\n    ~^^^\n  File "<string>", line 1\nE: kim\n',
-      E'  File "a.py", line 3, in f\n    g(x)\n  File "<string>", line 1'),
+      E'Traceback (most recent call last):\n  File "a.py", line 3, in f\n    g(x)\n  File "<string>", line 1'),
     ('a group of Python', 'two',
       E'  | G: two\n  +-+---- 1 ----\n    |   File "a.py", line 3, in f\n    |     g(x)\n    |   File "<s>", line 1, in g\n    | E: kim\n',
       E'    |   File "a.py", line 3, in f\n    |     g(x)\n    |   File "<s>", line 1, in g'),
@@ -46,10 +46,10 @@ from (
 ) c (what, message, stack, shown);
 
 select is(
-  rdq._redacted_detail('{"status": 422, "body": "kim", "sent": "kim", "rdq_busy": true, "rdq_cause": "bank"}'),
+  rdq._redacted_detail('{"status": 422, "body": "kim", "sent": "kim", "rdq_busy": true, "rdq_cause": "bank", "suspect": "kim"}', 'FAILED'),
   '{"status": 422, "rdq_busy": true, "rdq_cause": "bank", "rdq_redacted": true}', 'a detail keeps only what rdq knows'
 );
-select is(rdq._redacted_detail('["kim"]'), '{"rdq_redacted": true}', 'a detail that is no object');
+select is(rdq._redacted_detail('["kim"]', 'FAILED'), '{"rdq_redacted": true}', 'a detail that is no object');
 
 select * from finish();
 rollback;
