@@ -153,6 +153,11 @@ declare
     -- For former_tables.sql. Whoever reads those tables begins with this one.
     when loads_functions and current_setting('rdq.keeps_former_tables', true) is distinct from 'on' then '{redrive_run}'
   end::name[];
+  -- Step 0072 is still to come. It takes SHARE UPDATE EXCLUSIVE on many tables, and must not wait for a vacuum then.
+  ends_sampling constant boolean := exists (
+    select from pg_attribute a
+    where a.attrelid = to_regclass('rdq.task') and a.attname = 'payload' and a.attstattarget is distinct from 0
+  );
   timeout constant interval := current_setting('lock_timeout');
   last_deadline constant timestamptz := clock_timestamp() + 12 * timeout;
   deadline timestamptz := clock_timestamp() + timeout;
@@ -210,6 +215,13 @@ begin
     where c.relnamespace = 'rdq'::regnamespace and pg_has_role(c.relowner, 'usage')
   ) l
   where l.mode is not null;
+  -- The lock on the tables that are left out is a mutex of calls (base/mutex.sql).
+  select concat_ws('; ', against_vacuum,
+    'lock table ' || string_agg(format('rdq.%I', c.relname), ', ') || ' in share update exclusive mode')
+  into against_vacuum
+  from pg_class c
+  where ends_sampling and c.relnamespace = 'rdq'::regnamespace and c.relkind = 'r' and pg_has_role(c.relowner, 'usage')
+    and c.relname not in ('access', 'low_water', 'queue_count');
 
   -- Calls lock tables in different orders, so any order of ours could deadlock. So we try in rounds. In each round we
   -- wait in the lock's queue only for the first lock. For the others we poll and sleep: PostgreSQL sees no deadlock
@@ -221,7 +233,7 @@ begin
     begin
       -- First get autovacuum out of the way. SHARE UPDATE EXCLUSIVE blocks no call, so we can wait for it long enough
       -- for PostgreSQL to cancel an autovacuum.
-      if against_vacuum is not null then
+      if against_vacuum <> '' then
         perform set_config('lock_timeout', greatest(1, ceil(1000 * extract(epoch from deadline - clock_timestamp())))::text, true);
         execute against_vacuum;
       end if;
@@ -1897,6 +1909,61 @@ $$;
 
 -- The dead letters that retention may delete: see sql/upkeep/retention.sql.
 create index if not exists dead_to_retain on rdq.dead (queue, dead_at) where not coalesce(blocks, false);
+
+-- ANALYZE keeps no samples of what can be somebody's data or a secret: they would outlive a purge, an erasure and a
+-- reset in pg_stats. A hash counts too, since it confirms a guess.
+--
+-- This step alters many tables, but its lock blocks only a vacuum, and no call. sql/upgrade/begin.sql takes it first.
+do $$
+declare
+  -- The columns of each table. The first column of an index on an expression has statistics of its own.
+  unsampled constant jsonb := '{
+    "task": ["payload", "content_type", "headers", "dedupe_key", "lane", "first_payload_hash"],
+    "task_by_key": ["hashtextextended"],
+    "dedupe": ["key_hash"],
+    "dedupe_with_suffix": ["substr"],
+    "dead_event": ["key_hash"],
+    "key_end": ["key_hash"],
+    "attempt": ["message", "stack", "detail"],
+    "stack": ["content"],
+    "dead": ["message"],
+    "archived": ["message"],
+    "saved_value": ["value", "problem", "began_with"],
+    "origin": ["likeness", "content"],
+    "trip": ["digest", "full_digest", "locator"],
+    "source": ["problem"],
+    "run": ["filter", "reason", "state_reason", "patch"],
+    "run_edit": ["edit"],
+    "audit": ["filter", "reason", "before", "after"],
+    "outbox": ["event"],
+    "event_target": ["problem"],
+    "incident_record": ["lane", "message"],
+    "incident_log": ["text"],
+    "cause_note": ["note", "ticket_url"],
+    "recovery_cause": ["stop_reason"],
+    "upkeep_fault": ["message"],
+    "queue": ["error_rules", "pause_reason"],
+    "lane": ["lane", "pause_reason"],
+    "gate": ["lane"],
+    "endpoint": ["url", "headers", "secret", "response_rules"],
+    "token": ["secret_hash", "note"]
+  }';
+  command text;
+begin
+  for command in
+    select case c.relkind
+      when 'i' then format('alter index rdq.%I alter column %s set statistics 0', c.relname, a.attnum)
+      else format('alter table rdq.%I alter column %I set statistics 0', c.relname, a.attname)
+    end
+    from pg_catalog.pg_class c
+    join pg_catalog.pg_attribute a on a.attrelid = c.oid
+    where c.relnamespace = 'rdq'::regnamespace and pg_catalog.jsonb_exists(unsampled -> c.relname::text, a.attname)
+      and a.attstattarget is distinct from 0
+  loop
+    execute command;
+  end loop;
+end
+$$;
 $rdq_files$;
     execute $rdq_files$-- Citus copies: Citus has copied functions of 0.2.0 to the worker nodes, some with EXECUTE for PUBLIC.
 --
@@ -2441,7 +2508,7 @@ as $$
     redrive_many/8, redrive_outlook/1, redrive_progress/1, redrive_slow_start/1, redrive_status/1, redrive_where/15,
     redrive_where/22, release/4, restore_many/3, resume_lane/3, resume_lane_as_seen/4, resume_queue/2,
     resume_queue_as_seen/3, resume_redrive/2, resume_redrive_as_seen/3, retry_now_batch/2, revert_redrive/2,
-    start_purge/13,
+    session_has_ended/2, start_purge/13,
 
     _abandon_places, _admit_new, _adopt_incidents, _adopt_runs, _adopt_tasks, _advance_purge, _advance_purges,
     _advance_redrive, _advance_redrives, _advice_if_hung, _after_extra_attempt, _after_failure, _after_own_attempt,
@@ -2476,7 +2543,8 @@ as $$
     _lately_run, _latest_letters, _lease_out, _left_of, _lenders, _lent_key, _let_rest, _letter_warnings, _letters,
     _letters_in, _lift_causes, _lift_lanes, _line_ahead, _live_matching, _lock_for_upgrade, _lock_note, _lock_recovery,
     _lock_redrive, _lock_tasks_of_key, _longest_grace, _many, _many_at_once, _marked, _matched_by_queue, _max_out,
-    _may_borrow_key, _may_follow_key, _may_halt, _may_see_run, _missing_privileges, _move_redrive, _move_where,
+    _may_borrow_key, _may_follow_key, _may_halt, _may_read_saved_values, _may_see_run,
+    _missing_privileges, _move_redrive, _move_where,
     _needs_a_person, _needs_canary, _needs_rows, _never_worked, _new_gate, _new_incident, _new_redrive, _new_task,
     _newest, _newest_code_version, _newest_matching, _newest_of_few, _newest_of_fingerprint, _newest_of_queue,
     _newest_read, _news, _next_attempt, _next_attempts, _next_dead, _next_turn_at, _not_before, _note_first_checkpoint,
@@ -2646,6 +2714,178 @@ return (detail -> 'rdq_progress' in ('true', '"snoozes"')) is true;
 create or replace function rdq._restarted(detail jsonb) returns boolean
 language sql immutable parallel safe
 return (detail -> 'rdq_progress' = 'true') is true;
+
+-- URLs: what is kept and shown of a URL, which may hold a secret.
+--
+-- HTTP clients quote the whole URL in their errors. So an error loses the passwords and query values of its URLs before
+-- it is stored, through _kept_message(), _kept_stack() and _kept_detail(). Only an import stores what it is given.
+--
+-- A fingerprint is computed from the stored texts, so they must keep all that it reads: see _gist() and _frames().
+
+-- Shortens each URL in a text to its scheme and host. The rest may be a secret, as in the URL of a chat's webhook.
+create or replace function rdq._without_paths(content text) returns text
+language sql immutable strict
+return regexp_replace(
+  regexp_replace(content collate "C", E'(://)(?:[^/?#\\s]*@)?([^/?#\\s''"]*)(?:([/?#])[^\\s''"]*)?', E'\\1\\2\\3', 'g'),
+  -- As urllib3 names it.
+  E'(url: /)\\S+', E'\\1', 'g'
+);
+
+-- Returns the URL of an endpoint as the caller may see it. whole_in are the patterns of the queues in which the caller
+-- is a worker, as every admin is; null means all.
+create or replace function rdq._shown_url(url text, queue text, whole_in text[]) returns text
+language sql immutable
+-- Not _without_paths(), for which a URL ends at a quotation mark.
+return case
+  when whole_in is null or queue collate "C" like any (whole_in) then url
+  else substring(url collate "C" from '^env:.*|^[a-z]+://[^/?]+')
+end;
+
+-- Returns the message of an error as it is stored.
+create or replace function rdq._kept_message(message text) returns text
+language plpgsql immutable strict
+as $$
+begin
+  -- The first cut bounds the work. The second is needed because *** may be longer than what it replaces.
+  message := rdq._clip_message(message);
+  return case when rdq._may_have_url(message) then rdq._clip_message(rdq._without_secrets(message)) else message end;
+end
+$$;
+
+-- Returns the stack of an error as it is stored.
+create or replace function rdq._kept_stack(stack text) returns text
+language plpgsql immutable strict
+as $$
+begin
+  stack := rdq._clip_stack(stack);
+  return case when rdq._may_have_url(stack) then rdq._clip_stack(rdq._without_secrets(stack, true)) else stack end;
+end
+$$;
+
+-- Returns the detail of a failure as it is stored. It has been through _clip_detail() already.
+create or replace function rdq._kept_detail(detail jsonb) returns jsonb
+language plpgsql stable strict
+as $$
+declare
+  content constant text := detail;
+  kept jsonb;
+begin
+  if not rdq._may_have_url(content) then
+    return detail;
+  end if;
+  -- jsonb_pretty() gives each value a line, at any depth. No replacement takes a quotation mark, or half of an escape.
+  kept := rdq._without_secrets(jsonb_pretty(detail));
+  -- The name of a cause is in the fingerprint, letter for letter.
+  return rdq._clip_detail(case
+    when detail -> 'rdq_cause' is null then kept else jsonb_set(kept, '{rdq_cause}', detail -> 'rdq_cause')
+  end);
+end
+$$;
+
+-- Tells whether a text is worth the patterns of _without_secrets().
+create or replace function rdq._may_have_url(content text) returns boolean
+language sql immutable
+-- Inlined. strpos() takes less time than like, and every stack comes through here.
+return (strpos(content collate "C", '/') > 0 or strpos(content collate "C", '?') > 0) and (
+  strpos(content collate "C", '://') > 0 or strpos(content collate "C", E'\\/') > 0
+  or strpos(content collate "C", 'jdbc:') > 0
+  or (strpos(content collate "C", '?') > 0 or strpos(content collate "C", '#') > 0)
+    and (strpos(content collate "C", '=') > 0 or strpos(content collate "C", E'\\u003') > 0)
+);
+
+-- Replaces the password of each URL in a text, and the values of its query, by ***. A path with a query counts as a
+-- URL, and so does one that is escaped as in JSON or HTML. Of a stack, the lines that _frames() reads stay as they are.
+create or replace function rdq._without_secrets(content text, is_stack boolean default false) returns text
+language plpgsql immutable strict
+as $$
+declare
+  -- What _cut() and workers write at a cut. In JSON, the line break is escaped.
+  cut constant text := E'((?:\n|\\\\+n)\\[cut by rdq])';
+  is_cut constant boolean := strpos(content collate "C", '[cut by rdq]') > 0;
+  lines text[] collate "C";
+  line text collate "C";
+  place integer := 0;
+begin
+  if is_cut then
+    -- A cut may have taken the @ after a password. Where the middle of a stack is cut out, half a URL may follow.
+    content := regexp_replace(content collate "C", cut, E'@\\1', 'g');
+    content := regexp_replace(content collate "C", E'(\\[cut by rdq]\n)\\S*[@&]\\S*', E'\\1***', 'g');
+  end if;
+  lines := string_to_array(content collate "C", E'\n');
+  foreach line in array lines loop
+    place := place + 1;
+    continue when not rdq._may_have_url(line) or line not like all (array['%=%', '%@%', E'%\\\\u003%']);
+    -- Python's line of source, also in a group, and a frame of Node.js.
+    continue when is_stack and line like '  %' and (
+      lines[place - 1] like '%  File "%' and line ~ '^(?: *[|] )?    +[^ |]'
+      or line ~ E'^ +at .*:[0-9]+:[0-9]+\\)?(?: [{])?$'
+    );
+    lines[place] := rdq._without_query_values(case
+      when strpos(line, '@') > 0 then rdq._without_passwords(line) else line
+    end);
+  end loop;
+  content := array_to_string(lines, E'\n');
+  return case when is_cut then regexp_replace(content collate "C", '@' || cut, E'\\1', 'g') else content end;
+end
+$$;
+
+-- Masks the passwords of the URLs in a line. A user is masked too if it may be a token: alone, or very long.
+create or replace function rdq._without_passwords(line text) returns text
+language plpgsql immutable strict
+as $$
+declare
+  slashes constant text := E':\\\\*/\\\\*/';
+  -- Any escape of JSON but a slash, and those that end a URL.
+  escaped constant text := E'\\\\[^\\s"/nrt]';
+  user_name constant text := E'(?:[^\\s"\\\\/?#:[]|' || escaped || ')*';
+  password constant text := E'(?:[^\\s"\\\\/?#]|' || escaped || ')+';
+  -- Go writes :*** even for an empty password.
+  token constant text := E'[^\\s"\\\\/?#:,<>]+:?|[\\w-]{20,}:[*]{3}';
+  -- A password with a slash that nobody has encoded. But in host:8080/@kim, the digits are a port.
+  raw_password constant text := E'(?![0-9]+\\M)(?:[^\\s"\\\\@]|\\\\/|' || escaped || ')+';
+begin
+  line := regexp_replace(
+    line collate "C", '(' || slashes || user_name || ':)(?:' || password || '|' || raw_password || ')@', E'\\1***@', 'g'
+  );
+  line := regexp_replace(line collate "C", '(' || slashes || ')(?:' || token || ')@', E'\\1***@', 'g');
+  return regexp_replace(line collate "C", E'(jdbc:oracle:\\w+:\\w+\\\\*/)[^\\s"\\\\@]+@', E'\\1***@', 'g');
+end
+$$;
+
+-- Masks the value of each parameter in a line, from its first query on. A value may have a blank that nobody has
+-- encoded, so the query does not end at one.
+create or replace function rdq._without_query_values(line text) returns text
+language plpgsql immutable strict
+as $$
+declare
+  equals constant text := E'(?:=|\\\\+u003[dD])';
+  -- What precedes a ? tells a query from prose, SQL and a regular expression. A fragment may have parameters too, and
+  -- JDBC has them after a semicolon.
+  query constant text := E'(?:/(?:[^\\s"?]*[^\\s"?\\\\(*+])?[?#]|(?:^|["'']|[.:]\\w+)[?]|\\w[?]\\w\\w|://[^\\s"]*;)'
+    || E'[\\w%$][^\\s"=?]*' || equals;
+  name constant text := E'((?:[?#&;]|\\\\u0026)[^\\s"''<>=?#&;,(){}\\\\]+' || equals || ')';
+  -- A character of a value, also an escaped one. Punctuation at the end belongs to the text around the URL.
+  inner_part constant text := E'[^\\s"`<>\\\\&,;#]|[;#](?!\\w+=)|\\\\+(?:/|u(?!002[267]|003[ce]))';
+  last_part constant text := E'[^]\\s"`<>\\\\&,;#''.:)}]';
+  plain_words constant text := E'[a-z][A-Za-z_,]*(?:[^\\w%@.+,-]|$)';
+  start constant integer := regexp_instr(line collate "C", query);
+  rest text collate "C";
+begin
+  if start = 0 then
+    return line;
+  end if;
+  rest := regexp_replace(
+    substr(line, start) collate "C", name || '(?:' || inner_part || ')*' || last_part, E'\\1***', 'g'
+  );
+  -- _gist() reads what follows the first comma of a value. So ids=1,2 remains a list, and fields=id,name keeps a word.
+  if strpos(rest, '***,') > 0 then
+    rest := regexp_replace(
+      rest, '=[*]{3},(?!' || plain_words || ')(?:,|' || inner_part || ')*' || last_part, '=***,***', 'g'
+    );
+  end if;
+  return left(line, start - 1) || rest;
+end
+$$;
 
 -- Storable: limits the size of the texts that a handler or a server returns, so that every failure can be recorded.
 --
@@ -2830,6 +3070,11 @@ return regexp_replace(words collate "C", '[{]([^|]*)[|]([^}]*)[}]', case count w
 create or replace function rdq._utc_minute(moment timestamptz) returns text
 language sql stable
 return to_char(moment at time zone 'UTC', 'YYYY-MM-DD HH24:MI "UTC"');
+
+-- Returns the JSON text that stands for a hidden value.
+create or replace function rdq._redaction_mark() returns text
+language sql immutable
+return '"[rdq:redacted]"';
 
 -- Phrase: fills values ("facts", a JSON object) into the template of a sentence, a command or a statement. Braces and
 -- brackets inside a value have no special meaning.
@@ -3895,7 +4140,7 @@ return case when jsonb_typeof(value) = 'array' then jsonb_array_length(value) <=
 -- Every change by an operator, every automatic halt and every deletion writes a row, with the values before and after.
 -- A call that is refused, or changes nothing, writes none. Nobody can change these rows, not even the owner. Old ones
 -- are deleted by rdq.purge_audit, and rdq.erase_many removes a person's data from them. Both record that too,
--- and so does rdq.reset, which deletes them all.
+-- and so does rdq.reset, which deletes them all. What an edit has copied from a task goes with that task.
 
 create or replace function rdq.purge_audit(older_than interval, reason text default null, max_rows integer default 10000)
 returns bigint
@@ -3985,14 +4230,28 @@ begin
 end
 $$;
 
--- A trigger that refuses (RD007) to update or truncate the audit, even for the owner. The one exception is an update by
--- rdq.erase_many, in a transaction that has recorded the erasure in the audit.
+-- Returns "before" or "after" of a row about a task, without that task's payload, headers and lane. The keys stay,
+-- because "payload" is what marks a row as the record of an edit.
+create or replace function rdq._without_contents(record jsonb) returns jsonb
+language sql immutable parallel safe
+return record || (
+  select coalesce(jsonb_object_agg(k.key, null) || jsonb_object_agg('erased', true), '{}')
+  from unnest('{payload, headers, lane}'::text[]) k (key)
+  where record -> k.key <> 'null'
+);
+
+-- A trigger that refuses (RD007) to update or truncate the audit, even for the owner. The exceptions are the update of
+-- _forget_edits(), and one by rdq.erase_many, in a transaction that has recorded the erasure in the audit.
 create or replace function rdq._refuse_audit_change() returns trigger
 language plpgsql
 as $$
 begin
-  if tg_op = 'UPDATE' and tg_name = 'audit_is_append_only' and current_setting('rdq.erasing', true) = 'on' and exists (
-    select from rdq.audit a where a.at >= transaction_timestamp() and a.action = 'erase' and a.after ->> 'transaction' = pg_current_xact_id()::text
+  if tg_op = 'UPDATE' and tg_name = 'audit_is_append_only' and current_setting('rdq.erasing', true) = 'on' and (
+    current_setting('rdq.forgetting', true) = pg_current_xact_id()::text or exists (
+      select from rdq.audit a
+      where a.at >= transaction_timestamp() and a.action = 'erase'
+        and a.after ->> 'transaction' = pg_current_xact_id()::text
+    )
   ) then
     return null;
   end if;
@@ -4267,7 +4526,7 @@ $$;
 -- Server: what rdq-server asks under its own login, besides checking tokens: whether a session of the console has
 -- ended, and whether a task exists. Each answer is only a yes or a no.
 --
--- A session is a signed cookie, which the database never sees. Only a sign-out is stored, until the cookie has expired.
+-- A session is a signed cookie, which the database never sees. Only its end is stored, until the cookie has expired.
 
 create or replace function rdq.end_session(id bytea, expires_at timestamptz) returns void
 language plpgsql security definer
@@ -4301,10 +4560,12 @@ end
 $$;
 
 comment on function rdq.end_session(bytea, timestamptz) is
-'Records that somebody has signed out of the console. No server then accepts a copy of the cookie. `id` (up to 64 bytes)
+'Records that a session of the console has ended. No server then accepts a copy of the cookie. `id` (up to 64 bytes)
 and `expires_at`, the latest end of the session, identify it together. Errors: RD002, RD007.';
 
-create or replace function rdq.session_has_ended(id bytea, expires_at timestamptz) returns boolean
+create or replace function rdq.session_has_ended(
+  id bytea, expires_at timestamptz, role oid default null, began_at timestamptz default null
+) returns boolean
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off
@@ -4312,12 +4573,21 @@ set plan_cache_mode = force_generic_plan
 as $$
 begin
   perform rdq._require_anywhere('server');
-  return exists (select from rdq.ended_session s where s.expires_at = session_has_ended.expires_at and s.id = session_has_ended.id);
+  return exists (select from rdq.ended_session s where s.expires_at = session_has_ended.expires_at and s.id = session_has_ended.id)
+    -- A revocation leaves a session with fewer rights, or none. It must not get them back. Reads audit_by_queue.
+    or coalesce((
+      select min(a.at) filter (where a.action = 'revoke_access') < max(a.at) filter (where a.action = 'grant_access')
+      from rdq.audit a
+      where a.queue is null and a.at > began_at and case when a.action in ('grant_access', 'revoke_access') then
+        pg_has_role(role, to_regrole(coalesce(a.after, a.before) ->> 'role'), 'usage')
+      end
+    ), false);
 end
 $$;
 
-comment on function rdq.session_has_ended(bytea, timestamptz) is
-'Tells whether `rdq.end_session` was called with these arguments. A day after `expires_at`, that may be forgotten.
+comment on function rdq.session_has_ended(bytea, timestamptz, oid, timestamptz) is
+'Tells whether `rdq.end_session` was called with this `id` and `expires_at`; a day after `expires_at`, that may be
+forgotten. It is also true if, after `began_at`, `role` has lost a capability and then got one.
 Errors: RD007.';
 
 create or replace function rdq.known_tasks(task_ids uuid[]) returns setof uuid
@@ -4569,6 +4839,7 @@ language plpgsql immutable
 as $$
 declare
   marked text collate "C";
+  kept text collate "C";
 begin
   stack := failure ->> 'stack';
   message := coalesce(failure ->> 'message', '');
@@ -4579,6 +4850,11 @@ begin
     -- A template does not replace the message where that is part of a longer word, or if the message was cut.
     fits_others := marked = coalesce(rdq._template(stack, message), stack) and message = rdq._clip_message(message)
       and strpos(stack collate "C", rdq._message_mark()) = 0;
+    -- What is stored has lost the secrets of its URLs (url.sql), and must still have the message in the same places.
+    if fits_others and rdq._may_have_url(stack) then
+      kept := rdq._kept_stack(stack);
+      fits_others := rdq._kept_stack(marked) = coalesce(rdq._template(kept, rdq._kept_message(message)), kept);
+    end if;
   end if;
 end
 $$;
@@ -6049,6 +6325,8 @@ begin
       gist, E'=(?:\\{[^\n]*\\}|(?<!(?:[Cc]ode|[Tt]ype|[Ss]tatus|reason|err|error|msg|message|field)=)[^]\\s"''`,;(){}[]+)',
       '=0', 'g'
     );
+    -- The rest of a list in a URL's query, as url.sql has left it.
+    gist := replace(gist, '=0,***', '=0,0');
   end if;
   if gist like any (array['%''%', '%"%', '%`%']) then
     gist := rdq._unquoted(case when strpos(gist, E'\\u') > 0 then regexp_replace(gist, E'\\\\u[0-9a-f]{4}', 'e', 'g') else gist end);
@@ -6310,7 +6588,6 @@ $$;
 create or replace function rdq._whole_in() returns jsonb
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 declare
   administered constant text[] := rdq._queue_patterns('admin');
@@ -6373,6 +6650,7 @@ as $$
 declare
   -- Python, with its line of source, also in a group. Java and C#. Node.js. Go, whose line before has arguments. SQL.
   frame constant text := E'^[ |]*File "[^"]*", line [0-9]+(?:, in \\S+)?$(?:\n(?: *[|] )?    +[^ |+^~].*)?'
+    || E'|^[ |]*Traceback \\(most recent call last\\):$'
     || E'|^\\s+at [\\w.$/<>@-]+\\([\\w .$:]*\\)$'
     || E'|^\\s+at (?:[\\w.$<> [\\]]+ \\()?\\S+:[0-9]+:[0-9]+\\)?'
     || E'|^\t\\S+[.]go:[0-9]+'
@@ -6388,15 +6666,16 @@ end
 $$;
 
 -- Returns the keys of a detail that rdq and its workers have written, and that quote nothing, with the mark rdq_redacted.
-create or replace function rdq._redacted_detail(detail jsonb) returns jsonb
+create or replace function rdq._redacted_detail(detail jsonb, outcome text) returns jsonb
 language sql immutable parallel safe
 return '{"rdq_redacted": true}' || coalesce((
   select jsonb_object_agg(d.key, d.value)
   from jsonb_each(case when jsonb_typeof(detail) = 'object' then detail end) d
-  where d.key = any (rdq._mark_keys() || '{rdq_cause, rdq_denial, rdq_recovery, came_back_as, culprit, suspect}')
+  -- Only rdq writes the detail of a success or an expired lease.
+  where outcome in ('SUCCEEDED', 'LEASE_EXPIRED')
+    or d.key = any (rdq._mark_keys() || '{rdq_cause, rdq_denial, rdq_recovery}')
     or jsonb_typeof(d.value) in ('number', 'boolean') and d.key = any (
-      '{status, seconds, sent, resent, reused, exit_code, presumed, snoozes, snoozes_before_progress, other_tasks,
-        other_suspects, suspects_per_worker}'
+      '{status, seconds, sent, resent, reused, exit_code, snoozes, snoozes_before_progress}'
     )
 ), '{}');
 
@@ -6416,7 +6695,8 @@ as $$
     case
       -- Earlier versions stored a detail at any depth.
       when is_whole then rdq._clip_detail(attempt.detail)
-      when num_nonnulls(attempt.message, attempt.stack, attempt.detail) > 0 then rdq._redacted_detail(attempt.detail)
+      when num_nonnulls(attempt.message, attempt.stack, attempt.detail) > 0
+        then rdq._redacted_detail(attempt.detail, attempt.outcome)
     end
 $$;
 
@@ -6984,6 +7264,28 @@ as $$
   from rdq.queue_setting s
   where s.queue = _recover_setting.queue collate "C" and s.setting = 'recover' and s.value <> 'null'
 $$;
+
+-- Returns settings without the queue and handler of those targets that the caller may neither see nor submit to.
+create or replace function rdq._shown_targets(settings jsonb) returns jsonb
+language plpgsql stable strict security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  mark constant jsonb := rdq._redaction_mark();
+  known constant text[] := rdq._known_patterns();
+begin
+  return settings || coalesce((
+    select jsonb_object_agg(s.name, settings -> s.name || jsonb_build_object('queue', mark, 'handler', mark))
+    from unnest(rdq._target_settings()) s (name)
+    where settings -> s.name ? 'queue' and not rdq._permitted(settings -> s.name ->> 'queue', known)
+  ), '{}');
+end
+$$;
+
+-- Returns the patterns of the queues that the caller may see, or submit to; null means all.
+create or replace function rdq._known_patterns() returns text[]
+language sql stable
+return rdq._queue_patterns('viewer') || rdq._queue_patterns('producer');
 
 -- Policy settings: what the retry policies of handlers may be, in the setting "handlers" and in a worker's declaration.
 
@@ -7575,7 +7877,8 @@ select
   dead.reason as dead_reason,
   last_failure.error_class as last_error_class,
   last_failure.error_type as last_error_type,
-  rdq._shown_message(left(last_failure.message, 200), task.queue, (select rdq._whole_in())) as last_message,
+  rdq._shown_message(left(last_failure.message, 200), task.queue, (select rdq._whole_in())) collate "default"
+    as last_message,
   task.dedupe_key,
   task.created_at,
   task.lane,
@@ -8353,15 +8656,6 @@ language sql volatile
 -- The object is posted to chats as it is, so it has none of their other keys, such as type, channel or priority.
 return jsonb_build_object('kind', kind, 'at', clock_timestamp(), 'queue', queue, 'url', path, 'text', text) || fields;
 
--- Shortens each URL in a text to its scheme and host. The rest may be a secret, as in the URL of a chat's webhook.
-create or replace function rdq._without_paths(content text) returns text
-language sql immutable strict
-return regexp_replace(
-  regexp_replace(content collate "C", E'(://)(?:[^/?#\\s]*@)?([^/?#\\s''"]*)(?:([/?#])[^\\s''"]*)?', E'\\1\\2\\3', 'g'),
-  -- As urllib3 names it.
-  E'(url: /)\\S+', E'\\1', 'g'
-);
-
 -- Returns somebody's text on one line, in a form that Slack and Mattermost show without a mention, a link or markup.
 create or replace function rdq._quoted_for_chat(content text) returns text
 language plpgsql stable strict
@@ -8386,12 +8680,28 @@ begin
 end
 $$;
 
+-- Returns what an event has of an error's message: no more than a viewer sees, since nobody knows who reads a chat.
+create or replace function rdq._message_for_event(message text) returns text
+language sql immutable
+return rdq._without_paths(rdq._redacted_message(message));
+
+-- Returns "type: message" as a new line of an event's text, or null if both are missing.
+create or replace function rdq._error_for_chat(error_type text, message text) returns text
+language sql stable
+return E'\n' || rdq._quoted_for_chat(nullif(concat_ws(': ', error_type, rdq._message_for_event(message)), ''));
+
 -- Returns an event that describes a dead letter, without payload, headers or stack.
 create or replace function rdq._death_event(kind text, letter rdq.dead) returns jsonb
 language plpgsql
 as $$
 declare
   lane constant text := case when letter.lane_id is not null then (select t.lane from rdq.task t where t.id = letter.task_id) end;
+  -- The handler of on_dead may need the values. But an event's queue does not hide what that of its task does.
+  message constant text := case
+    when kind = 'dead' and (select q.redact = '{}' from rdq.queue q where q.queue = letter.queue)
+      then rdq._without_paths(letter.message)
+    else rdq._message_for_event(letter.message)
+  end;
 begin
   return rdq._event(
     kind, letter.queue,
@@ -8399,11 +8709,11 @@ begin
     format(case letter.reason when 'CANCELLED' then '%s task of `%s` was cancelled in queue `%s`%s.' else '%s task of `%s` died in queue `%s`%s (%s).%s' end,
       case kind when 'dead' then 'A' else 'A resolved cause has returned: a' end,
       letter.handler, letter.queue, ', lane ' || rdq._quoted_for_chat(lane), letter.reason,
-      E'\n' || rdq._quoted_for_chat(nullif(concat_ws(': ', letter.error_type, letter.message), ''))),
+      rdq._error_for_chat(letter.error_type, letter.message)),
     jsonb_build_object(
       'task_id', letter.task_id, 'handler', letter.handler, 'lane', lane, 'redrive_count', letter.life,
       'dead_reason', letter.reason, 'error_class', letter.error_class, 'error_type', letter.error_type,
-      'message', rdq._without_paths(letter.message), 'fingerprint', letter.fingerprint, 'code_version', letter.code_version
+      'message', message, 'fingerprint', letter.fingerprint, 'code_version', letter.code_version
     )
   );
 end
@@ -9386,8 +9696,8 @@ begin
       last_number := coalesce(given.named, given.number);
       was_marked := given.is_marked;
       last_shared := given.shared;
-      stack := rdq._clip_stack(failures[last_number] ->> 'stack');
-      its_message := rdq._clip_message(failures[last_number] ->> 'message');
+      stack := rdq._kept_stack(failures[last_number] ->> 'stack');
+      its_message := rdq._kept_message(failures[last_number] ->> 'message');
       stack := case
         when are_submitted and rdq._is_serializable() then rdq._copy_stack(given.queue, stack, its_message)
         else rdq._store_stack(given.queue, stack, its_message)
@@ -9418,7 +9728,7 @@ begin
 end
 $$;
 
--- Returns one row with the class of a failure, and its texts cut to their limits.
+-- Returns one row with the class of a failure, and its texts as they are stored (base/url.sql).
 create or replace function rdq._read_failure(failure jsonb, queue text)
 returns table (error_class text, error_type text, message text, stack text, detail jsonb)
 language sql stable
@@ -9433,12 +9743,12 @@ as $$
       from rdq.queue q
       where q.queue = _read_failure.queue collate "C"
     )),
-    rdq._clip_type(failure ->> 'type'), rdq._clip_message(failure ->> 'message'), rdq._clip_stack(failure ->> 'stack'),
-    case
+    rdq._clip_type(failure ->> 'type'), rdq._kept_message(failure ->> 'message'), rdq._kept_stack(failure ->> 'stack'),
+    rdq._kept_detail(case
       -- These are how some languages write "none". As a name, they would join unrelated failures.
       when failure -> 'cause' not in ('false', '{}', '[]') then rdq._with_cause(d.detail, failure ->> 'cause')
       else rdq._clip_detail(d.detail)
-    end
+    end)
   from (
     select coalesce(
       nullif(failure -> 'detail', 'null'),
@@ -10839,7 +11149,12 @@ begin
   if not is_bulk or exists (select from rdq.dead_event) then
     delete from rdq.dead_event e where e.task_id = any (task_ids);
   end if;
-  delete from rdq.edited e where e.task_id = any (task_ids);
+  if not is_bulk or exists (select from rdq.edited) then
+    delete from rdq.edited e where e.task_id = any (task_ids);
+  end if;
+  if rdq._may_be_audited(task_ids) then
+    perform rdq._forget_edits(task_ids);
+  end if;
   with gone as (delete from rdq.task t where t.id = any (task_ids) returning t.id, t.dedupe_key is not null as has_key)
   select array_agg(g.id) into keyed from gone g where g.has_key;
   -- Only a task with a dedupe key can have rows in rdq.withdrawal.
@@ -10847,6 +11162,50 @@ begin
     perform rdq._forget_withdrawals(keyed);
   end if;
   return stacks;
+end
+$$;
+
+-- Tells whether the audit may have a row about one of the tasks, by one look at audit_by_task. Ids grow with time, so
+-- that spares most batches a search for each task. It is false in an erasure, which treats those rows itself.
+create or replace function rdq._may_be_audited(task_ids uuid[]) returns boolean
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  return current_setting('rdq.erasing', true) is distinct from 'on' and exists (
+    select from rdq.audit a
+    where a.task_id between (select g.id from unnest(task_ids) g (id) order by g.id limit 1)
+      and (select g.id from unnest(task_ids) g (id) where g.id is not null order by g.id desc limit 1)
+  );
+end
+$$;
+
+-- Removes from the audit what edits have copied from tasks. Who did it, when and why stays. It waits for no lock, or a
+-- tick could hang behind rdq.purge_audit; the view rdq.audit_log hides what it has passed over.
+create or replace function rdq._forget_edits(task_ids uuid[]) returns void
+language plpgsql
+-- Runs with the settings of _delete_tasks().
+as $$
+declare
+  entries bigint[];
+begin
+  select array_agg(e.id) into entries
+  from (
+    select a.id
+    from rdq.audit a
+    where a.task_id = any (task_ids) and a.action in ('redrive', 'revert')
+      and (rdq._without_contents(a.before) <> a.before or rdq._without_contents(a.after) <> a.after)
+    for update skip locked
+  ) e;
+  if entries is null then
+    return;
+  end if;
+  -- For _refuse_audit_change().
+  perform set_config('rdq.erasing', 'on', true), set_config('rdq.forgetting', pg_current_xact_id()::text, true);
+  update rdq.audit a
+  set before = rdq._without_contents(a.before), after = rdq._without_contents(a.after)
+  where a.id = any (entries);
+  perform set_config('rdq.erasing', '', true), set_config('rdq.forgetting', '', true);
 end
 $$;
 
@@ -11484,7 +11843,7 @@ begin
       handler => kind.handler,
       error_type => coalesce(error.error_type, kind.dead_reason),
       message => error.message,
-      stack => rdq._clip_stack(rdq._stack_in(errors, kind.number)),
+      stack => rdq._kept_stack(rdq._stack_in(errors, kind.number)),
       cause => nullif(error.detail ->> 'rdq_cause', ''),
       shared_frames => (select parsed.frames from parsed) ->> kind.stack_key
     ) as fingerprint
@@ -20012,8 +20371,9 @@ end
 $$;
 
 -- Tells others if a lane has just been stopped (OPEN) or let go (CLOSED), by its breaker or by a hold. If the queue's
--- notify is on, it sends NOTIFY rdq_lane, with queue, lane, state, open_until and retry_after as JSON. For a breaker,
--- but not for a hold, it also writes a row of the audit, and submits an event when the breaker opens.
+-- notify is on, it sends NOTIFY rdq_lane, with queue, lane, state, open_until and retry_after as JSON. Any role that
+-- can connect can listen, so lane is only the mark of a redacted value. For a breaker, but not for a hold, it also
+-- writes a row of the audit, and submits an event when the breaker opens.
 create or replace function rdq._announce_gate(before rdq.gate, after rdq.gate, moment timestamptz, is_hold boolean, reason text)
 returns void
 language plpgsql
@@ -20028,9 +20388,10 @@ begin
       queue => before.queue, filter => lane, reason => reason,
       before => jsonb_build_object('open_until', before.open_until), after => jsonb_build_object('open_until', after.open_until))
     where not is_hold;
-    perform rdq._notify('rdq_lane', (lane || jsonb_build_object(
-      'queue', q.queue, 'state', case when opens then 'OPEN' else 'CLOSED' end, 'open_until', after.open_until, 'retry_after', is_hold
-    ))::text)
+    perform rdq._notify('rdq_lane', jsonb_build_object(
+      'queue', q.queue, 'lane', rdq._redaction_mark()::jsonb, 'state', case when opens then 'OPEN' else 'CLOSED' end,
+      'open_until', after.open_until, 'retry_after', is_hold
+    )::text)
     from rdq.queue q
     where q.queue = before.queue and q.notify;
     -- One event for each outage: none if the breaker opens again while the lane is probing or ramping up.
@@ -21010,16 +21371,11 @@ begin
   if rdq._permitted(queue, rdq._queue_patterns('admin')) then
     return '{}';
   end if;
-  -- If the queue has been dropped, hide everything ('$'): the audit still has its payloads, but its setting redact is
-  -- gone.
+  -- If the queue has been dropped, hide everything ('$'): the audit still has the payloads of tasks that were moved out of
+  -- it, but its setting redact is gone.
   return coalesce((select q.redact from rdq.queue q where q.queue = _hidden_paths.queue collate "C"), '{$}');
 end
 $$;
-
--- Returns the JSON text that stands for a hidden value.
-create or replace function rdq._redaction_mark() returns text
-language sql immutable
-return '"[rdq:redacted]"';
 
 -- Returns a payload in which the values at these paths are replaced by _redaction_mark(), or null if nothing in it is
 -- hidden. Hides all of a payload that is not a JSON object or array of at most 1 MiB and about 20,000 values.
@@ -22011,6 +22367,10 @@ declare
   task_ids uuid[];
   warning text;
 begin
+  -- array_agg() of no rows is null, and people act on what a list returns.
+  if filter -> 'task_ids' = 'null' then
+    perform rdq._check_no_null(filter);
+  end if;
   -- Drop only the keys that are null. The steps below check some values and normalise them, but remove no condition.
   filter := jsonb_strip_nulls(rdq._read_object(
     'filter', case when filter ? 'message' and jsonb_typeof(filter) = 'object' then filter - 'whole_in' else filter end,
@@ -22499,7 +22859,7 @@ comment on function rdq.dlq_list(jsonb, integer, text) is
 'Returns a page of the dead letters that match the filter, newest first. For the next page, give the value of `page` in
 the last row as `after`. Each dead letter is returned once, even if new ones arrive in between.
 
-`filter` is an object with any of these keys. A null is no condition, and an unknown key is refused.
+`filter` is an object with any of these keys. An unknown key is refused. A null is no condition, but is refused as `task_ids`.
 
 - `queue`, `handler`, `error_class`, `dead_reason` and `fingerprint` must be equal. Functions that only read also
   accept the first 4 or more digits of a fingerprint, if no other begins with them.
@@ -22526,7 +22886,8 @@ Errors: RD001, RD002, RD003, RD007.';
 create or replace view rdq._dead_letter as
 select
   d.task_id, d.queue, d.handler, d.dead_at, d.reason as dead_reason, d.error_class, d.error_type,
-  rdq._shown_message(d.message, d.queue, (select rdq._whole_in())) as message, d.fingerprint, d.code_version,
+  rdq._shown_message(d.message, d.queue, (select rdq._whole_in())) collate "default" as message,
+  d.fingerprint, d.code_version,
   (select count(*) from rdq.attempt a where a.task_id = d.task_id) as attempts,
   d.life as redrive_count, t.created_at,
   (to_jsonb(d.dead_at) #>> '{}') || ' ' || d.task_id as page, d.redrive_id, t.lane
@@ -22810,7 +23171,7 @@ begin
   if problem is not null then
     insert into rdq.saved_value (task_id, kind, problem, attempt_no, saved_at)
     values (
-      task_id, 'result', rdq._clip_message(problem collate "C"), held.attempt_no,
+      task_id, 'result', rdq._kept_message(problem collate "C"), held.attempt_no,
       rdq._saved_at(task_id, clock_timestamp())
     )
     -- If a client has repeated the call while the first was still running, both insert this row.
@@ -23907,11 +24268,12 @@ comment on function rdq.dlq_groups(jsonb, integer, text) is
 `share` is the group''s part of all matching dead letters, from 0 to 1. `growing` is true if one of the group died
 in the last five minutes, and not by a cancel. The sample is the one that died last.
 
-- `messages`: the five most frequent, each with `message`, `count` and one whole `example`. If there are more, words that
+- `messages`: the five most frequent, each with `message`, `count` and one `example`. If there are more, words that
   vary are shown as `<*>`. `other_messages` counts the dead letters with any other.
 - `lanes`: the five most frequent, each with `lane` and `count`. `other_lanes` counts the dead letters in any other.
 - `sampled`: how many dead letters those four columns count. One call reads about 10,000, or 3,000 for more than
-  twenty groups. So of a large group it reads only the oldest and the newest, and `sampled` is less than `count`.
+  twenty groups or redacted errors. So of a large group it reads only the oldest and the newest, and `sampled` is less
+  than `count`.
 
 For the next page, give the value of `page` in the last row as `after`. A group whose count changes in between may move
 to another page; the same `until` in each call keeps new deaths from moving it.
@@ -24032,11 +24394,14 @@ set enable_nestloop = on
 set jit = off
 set plan_cache_mode = force_custom_plan
 as $$
+declare
+  whole_in constant jsonb := rdq._whole_in();
 begin
   return query
   select
     g.fingerprint, e.handler, e.error_type, g.size, e.first_at, e.last_at, g.queues, g.reasons, g.classes, g.versions,
-    e.task_id, e.message, g.share::double precision,
+    e.task_id, rdq._shown_message(e.message, (select d.queue from rdq.dead d where d.task_id = e.task_id), whole_in),
+    g.share::double precision,
     rdq._is_growing(e.last_at) and ('CANCELLED' <> all (g.reasons) or exists (
       select
       from rdq._newest_of_cause(g.fingerprint, e.last_at, 1000) d
@@ -24119,8 +24484,8 @@ create or replace function rdq._is_growing(last_dead_at timestamptz) returns boo
 language sql volatile
 return last_dead_at > clock_timestamp() - interval '5 minutes';
 
--- Returns the times of the first and the last death in a group of matching dead letters, and the id, handler and error
--- of the last. first_at and last_at are looked up unless they are given. size is the number of letters in the group.
+-- Returns the times of the first and the last death in a group of matching dead letters, and the id, handler and whole
+-- error of the last. first_at and last_at are looked up unless they are given. size counts the letters of the group.
 create or replace function rdq._group_ends(
   fingerprint text, queues text[], reasons text[], size bigint, filter jsonb, patterns text[],
   inout first_at timestamptz, inout last_at timestamptz, out task_id uuid, out handler text, out error_type text, out message text
@@ -24173,8 +24538,9 @@ $$;
 -- by masking their rare words: "user 17 not found" and "user 23 not found" become "user <*> not found". This goes by
 -- word frequency, and not by the rules of the fingerprint, so it can show errors that those rules have wrongly merged.
 --
--- One call reads 10,000 dead letters, or 3,000 if it counts more than twenty groups. Small groups are read whole. The
--- large ones share the rest of that budget, and are sampled from their oldest and their newest letters.
+-- One call reads 10,000 dead letters, or 3,000 if it counts more than twenty groups or must redact messages. Small
+-- groups are read whole. The large ones share the rest of that budget, and are sampled from their oldest and their
+-- newest letters. Messages are redacted before they are counted, or the counts would tell which values are equal.
 
 create or replace function rdq.dlq_recent(fingerprints text[])
 returns table (
@@ -24194,8 +24560,11 @@ as $$
   select v.filter ->> 'fingerprint', g.texts[1], g.reasons, cardinality(g.texts) = 250, s.*
   from (select distinct unnest(array_remove(fingerprints, null)) collate "C" order by 1) f (given)
   cross join lateral rdq._visible_filter(jsonb_build_object('fingerprint', f.given)) v (filter)
+  cross join (select rdq._whole_in() offset 0) w (whole_in)
   cross join lateral (
-    select array_agg(d.message order by d.ordinality), array_agg(d.lane_id), array_agg(distinct d.reason)
+    select
+      array_agg(rdq._shown_message(d.message, d.queue, w.whole_in) order by d.ordinality), array_agg(d.lane_id),
+      array_agg(distinct d.reason)
     from rdq._newest_dead(v.filter, rdq._queue_patterns('viewer'), 250) with ordinality d
     having count(*) > 0
   ) g (texts, lane_ids, reasons)
@@ -24254,7 +24623,11 @@ language plpgsql stable
 -- Runs with the planner settings of its caller, which has a custom plan.
 as $$
 declare
-  budget constant integer := case when jsonb_array_length(groups) > 20 then 3000 else 10000 end;
+  whole_in constant jsonb := rdq._whole_in();
+  redacts constant boolean := exists (
+    select from jsonb_to_recordset(groups) g (queues text[]) where not whole_in ?& g.queues
+  );
+  budget constant integer := case when redacts or jsonb_array_length(groups) > 20 then 3000 else 10000 end;
   -- If no index serves the filter and all matches fit the budget (count / share is their total), find them in one scan.
   -- A walk through each fingerprint might pass a million letters between two matches.
   reads_all constant boolean := filter ?| rdq._keys_by_lookup('row', 'search')
@@ -24265,7 +24638,9 @@ begin
   from (
     select l.fingerprint, array_agg(l.message) as messages, array_agg(l.lane_id) as lane_ids
     from (
-      select d.fingerprint, d.message, d.lane_id from rdq._dead_matching(filter, patterns) d where reads_all
+      select d.fingerprint, rdq._shown_message(d.message, d.queue, whole_in) as message, d.lane_id
+      from rdq._dead_matching(filter, patterns) d
+      where reads_all
       union all
       select d.* from rdq._oldest_and_newest(filter - '{fingerprint,fingerprints}'::text[], patterns, groups, budget) d where not reads_all
     ) l
@@ -24302,7 +24677,7 @@ language sql immutable
 return (select coalesce(sum((e.entry -> 'count')::bigint), 0) from jsonb_array_elements(entries) e (entry));
 
 -- Samples about "budget" matching dead letters from these groups: all of a small group, and the oldest and the newest
--- of a large one.
+-- of a large one. Their messages are as the caller may see them.
 create or replace function rdq._oldest_and_newest(filter jsonb, patterns text[], groups jsonb, budget integer)
 returns table (fingerprint text, message text, lane_id uuid)
 language plpgsql stable
@@ -24316,10 +24691,11 @@ as $$
 declare
   most constant bigint :=
     greatest(floor(rdq._fair_share(array(select g.count from jsonb_to_recordset(groups) g (count bigint)), budget)), 10);
+  whole_in constant jsonb := rdq._whole_in();
 begin
   -- The row comparisons and the "order by" force dead_by_fingerprint, which is read from both ends of each group.
   return query
-  select d.fingerprint, d.message, d.lane_id
+  select d.fingerprint, rdq._shown_message(d.message, d.queue, whole_in), d.lane_id
   from jsonb_to_recordset(groups) g (fingerprint text, count bigint, first_dead_at timestamptz, last_dead_at timestamptz)
   cross join lateral (
     (select d.*
@@ -25736,6 +26112,7 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
+  whole_in constant jsonb := rdq._whole_in();
   listed bigint;
 begin
   perform rdq._check_count('max_rows', max_rows);
@@ -25749,7 +26126,8 @@ begin
     select
       r.fingerprint, min(r.handler) as handler, min(r.error_type) as error_type, round(sum(r.weight))::bigint as size,
       bool_or(r.is_sample) as estimated, array_agg(distinct r.queue) as queues, min(r.first_failed_at) as first_at,
-      max(r.failed_at) as last_at, min(r.due_at) as next_at, array_agg(r.task_id) as ids, array_agg(r.message) as texts,
+      max(r.failed_at) as last_at, min(r.due_at) as next_at, array_agg(r.task_id) as ids,
+      array_agg(rdq._shown_message(r.message, r.queue, whole_in)) as texts,
       array_agg(r.lane) as names, array_agg(r.held_by) as holds, array_agg(r.weight) as weights
     from (select r.* from rdq._retrying(rdq._retry_filter(filter)) r order by r.failed_at desc, r.task_id desc) r
     group by r.fingerprint
@@ -25818,12 +26196,14 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
   last_row constant record := rdq._page_end(after collate "C");
+  whole_in constant jsonb := rdq._whole_in();
   listed bigint;
 begin
   perform rdq._check_count('max_rows', max_rows);
   return query
   select
-    r.task_id, r.queue, r.handler, r.lane, r.fingerprint, r.error_class, r.error_type, r.message, r.failed_at,
+    r.task_id, r.queue, r.handler, r.lane, r.fingerprint, r.error_class, r.error_type,
+    rdq._shown_message(r.message, r.queue, whole_in), r.failed_at,
     b.spent, b.attempt_limit, b.limit_reason, r.due_at, r.held_by, r.is_sample, rdq._page(r.due_at, r.task_id)
   from (
     select r.*
@@ -25943,7 +26323,7 @@ $$;
 
 -- Returns the retrying tasks that match a filter, in the queues that the caller may see: all of them, or a stratified
 -- sample of about 1,000. weight is how many tasks a row stands for. is_sample says that tasks which may have the same
--- cause were left out.
+-- cause were left out. message is not redacted yet.
 create or replace function rdq._retrying(filter jsonb)
 returns table (
   task_id uuid,
@@ -26108,7 +26488,8 @@ return (
 -- time.
 
 -- Returns the cause of each of the distinct fingerprints of one queue. task_ids has, for each, a dead or retrying task whose last
--- failure has it. A fingerprint that is not folded is its own cause, and has no pattern.
+-- failure has it. A fingerprint that is not folded is its own cause, and has no pattern. A pattern is made of whole
+-- messages; whoever may not see those gets _redacted_pattern().
 create or replace function rdq._fold(fingerprints text[], task_ids uuid[])
 returns table (fingerprint text, cause text, pattern text)
 language plpgsql stable
@@ -26168,16 +26549,16 @@ begin
   loop
     folded := folded || array(
       select jsonb_build_object(
-        'members', c.members, 'pattern', rdq._pattern(p.form), 'cause', rdq._folded_name(family.handler, family.error_type, c.form, family.frames)
+        'members', c.members, 'pattern', rdq._shared_pattern(c.messages),
+        'cause', rdq._folded_name(family.handler, family.error_type, c.form, family.frames)
       )
       from (
-        select m.form collate "C", array_agg(m.fingerprint) as members, (array_agg(m.message order by m.fingerprint collate "C"))[:50] as messages
+        select m.form collate "C", array_agg(m.fingerprint) as members,
+          array_agg(m.message order by m.fingerprint collate "C") as messages
         from unnest(family.members, family.messages, rdq._forms(family.wordings)) m (fingerprint, message, form)
         group by 1
         having count(*) >= 5
       ) c
-      cross join lateral (select rdq._frequent_words(c.messages, null, cardinality(c.messages)) offset 0) w (shared)
-      cross join lateral rdq._message_pattern(c.messages[1], w.shared) p
     );
   end loop;
   select jsonb_object_agg(m.member, c.cause - 'members') into causes
@@ -26185,6 +26566,41 @@ begin
   cross join jsonb_array_elements_text(c.cause -> 'members') m (member);
   return query
   select f.member, coalesce(causes -> f.member ->> 'cause', f.member), causes -> f.member ->> 'pattern' from unnest(fingerprints) f (member);
+end
+$$;
+
+-- Returns how many members of a folded cause its pattern is made of.
+create or replace function rdq._pattern_members() returns integer
+language sql immutable
+return 50;
+
+-- Returns the first of these messages, with <*> for the words that not all of them have.
+create or replace function rdq._shared_pattern(messages text[]) returns text
+language plpgsql immutable
+as $$
+declare
+  compared constant text[] := messages[:rdq._pattern_members()];
+  shared constant jsonb := rdq._frequent_words(compared, null, cardinality(compared));
+begin
+  return (select rdq._pattern(p.form) from rdq._message_pattern(compared[1], shared) p);
+end
+$$;
+
+-- Returns the pattern of a folded cause from redacted messages. task_ids has a task of each member. To redact the whole
+-- pattern is not enough: a <*> may have replaced the quotation mark or the line break by which data is known.
+create or replace function rdq._redacted_pattern(task_ids uuid[]) returns text
+language plpgsql stable
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  message_length constant integer := 200;
+begin
+  return rdq._shared_pattern(array(
+    select rdq._redacted_message(left(a.message, message_length))
+    from unnest(task_ids[:rdq._pattern_members()]) t (id)
+    cross join lateral rdq._defining_failure(t.id) a
+  ));
 end
 $$;
 
@@ -26565,9 +26981,9 @@ end
 $$;
 
 comment on function rdq.causes(jsonb, integer, text) is
-'Returns a page of the view `rdq.causes`, with whole messages and more columns. It counts only the tasks that match `filter`,
-which is that of `rdq.dlq_list`. For a failing task, `since` and `until` limit the time of its last failure; `dead_reason`,
-`redrive_id` and `task_ids` leave only dead letters.
+'Returns a page of the view `rdq.causes`, with longer messages and more columns. It counts only the tasks that match
+`filter`, which is that of `rdq.dlq_list`. For a failing task, `since` and `until` limit the time of its last failure;
+`dead_reason`, `redrive_id` and `task_ids` leave only dead letters.
 
 - `fingerprints`: all that the cause has, whatever the filter; the one with the most matching dead letters comes first
 - `top_lanes`: the five lanes with the most tasks, each with `lane` and `count`
@@ -26628,6 +27044,7 @@ declare
   -- drawn from the matching tasks, so that a rare match is not missed.
   is_narrowed constant boolean := visible - '{queue,cause,fingerprint,fingerprints}'::text[] <> '{}';
   last_row constant text[] collate "C" := string_to_array(after collate "C", ' ');
+  whole_in constant jsonb := rdq._whole_in();
 begin
   if after collate "C" !~ '^[0-9]{1,18} [0-9a-f]{16} [^ ]+$' then
     raise sqlstate 'RD002' using
@@ -26706,7 +27123,7 @@ begin
   -- Look up the details only for the causes on this page. "print" has a row for each of their fingerprints; the one
   -- with the most dead letters gives the cause its message.
   print as (
-    select p.queue, p.cause, p.fingerprint, p.dead, e.handler, e.error_type, e.message, e.first_at, e.last_at
+    select p.queue, p.cause, p.fingerprint, p.dead, e.task_id, e.handler, e.error_type, e.message, e.first_at, e.last_at
     from (
       select n.queue, n.cause, n.fingerprint, sum(n.dead)::bigint, array_agg(distinct n.reason), min(n.first_at), max(n.last_at)
       from named n
@@ -26717,7 +27134,8 @@ begin
       p.fingerprint, array[p.queue], p.reasons, p.dead, of_dead - 'fingerprints' || jsonb_build_object('queue', p.queue), null, p.first_at, p.last_at
     ) e
     union all
-    select r.queue, n.cause, r.fingerprint, 0, r.handler, r.error_type, r.message, r.first_failed_at, r.failed_at
+    select r.queue, n.cause, r.fingerprint, 0, r.task_id, r.handler, r.error_type, r.message,
+      r.first_failed_at, r.failed_at
     from retrying r
     join (select distinct n.queue, n.fingerprint, n.cause from named n) n on (n.queue, n.fingerprint) = (r.queue, r.fingerprint)
   ),
@@ -26736,7 +27154,15 @@ begin
     group by 1, 2
   )
   select
-    s.queue, s.cause, d.handler, d.error_type, coalesce(f.pattern, d.message), s.failing, s.dead, coalesce(l.lanes, 0), s.exact,
+    s.queue, s.cause, d.handler, d.error_type,
+    case
+      when f.pattern is null then rdq._shown_message(d.message, s.queue, whole_in)
+      when whole_in is null or whole_in ? s.queue then f.pattern
+      else rdq._redacted_pattern(array(
+        select distinct on (p.fingerprint) p.task_id from print p where (p.queue, p.cause) = (s.queue, s.cause)
+      ))
+    end,
+    s.failing, s.dead, coalesce(l.lanes, 0), s.exact,
     d.largest || array_remove(f.prints, d.largest),
     (
       select coalesce(jsonb_agg(jsonb_build_object('lane', n.lane, 'count', t.size) order by t.size desc, n.lane collate "C"), '[]')
@@ -26831,7 +27257,7 @@ a retry, `dead` the dead letters, and `lanes` the lanes that have either. Cancel
 - `cause`: a fingerprint, or the name of five or more that look alike. Give it to a filter as `cause`, with the `queue`. Of a
   queue''s dead letters, at most 10,000 fingerprints are folded.
 - `message`: that of one task, or the pattern of the look-alikes. It is cut so that the rows fit 120 columns, but to no less than
-  20 characters. `rdq.causes()` and `rdq.failures` have it whole. Where that would make two errors look the same,
+  20 characters. `rdq.causes()` and `rdq.failures` have it uncut. Where that would make two errors look the same,
   the words in which they differ follow, with `#` for ids.
 - `exact`: false if `failing` and `lanes` are estimated from the sample of `rdq.retry_groups`. `dead` is always exact.
 
@@ -26955,7 +27381,8 @@ end
 $$;
 
 create or replace view rdq.failures with (security_barrier) as
-select f.task_id, q.queue, f.cause, f.fingerprint, f.status, f.handler, f.lane, f.error_type, f.message, f.failed_at,
+select f.task_id, q.queue, f.cause, f.fingerprint, f.status, f.handler, f.lane, f.error_type,
+  rdq._shown_message(f.message, q.queue, (select rdq._whole_in())) collate "default" as message, f.failed_at,
   f.error_class, f.code_version, f.dead_reason, f.next_attempt_at, f.redrive_id
 from rdq.queue q
 -- The subqueries that call _cause_names() depend only on the queue, so each runs at most once for a queue, and only if
@@ -27004,7 +27431,8 @@ or when the task died. `redrive_id` is the bulk redrive after which it has faile
 
 Conditions on `task_id`, `queue` and `status` use indexes. `cause` and `fingerprint` are computed only if the query has them: that
 costs a look at the causes of the queue, and 0.2 ms for each retrying task. So add `status = ''DEAD''` if you want no others. If the queue has a
-folded cause, the first fingerprint that its sample has missed makes the query read all its retrying tasks once.';
+folded cause, the first fingerprint that its sample has missed makes the query read all its retrying tasks once.
+A redacted `message` costs 0.1 ms for each row that matches, also for those that `order by` and `limit` then drop.';
 
 -- In common: which fields of payloads and headers are typical of failed tasks, compared with recent successes.
 --
@@ -27982,9 +28410,20 @@ begin
     from (select array_agg(k.fingerprint), array_agg(k.task_id) from known k) k (prints, ids), rdq._fold_each(k.prints, k.ids) f
     where f.pattern is not null
   ),
+  -- Anybody may read the events that quote a pattern. It is computed only if an incident is renamed.
+  pattern as materialized (
+    select k.cause, rdq._redacted_pattern(array_agg(k.task_id order by k.fingerprint)) as message
+    from (
+      select distinct on (k.fingerprint) k.*, f.causes -> k.fingerprint ->> 'cause' as cause from known k, folded f
+      where f.causes ? k.fingerprint
+      order by k.fingerprint, k.task_id
+    ) k
+    group by k.cause
+  ),
   renamed as (
     update rdq.incident_record i
-    set cause = f.causes -> i.fingerprint ->> 'cause', message = left(f.causes -> i.fingerprint ->> 'pattern', 200)
+    set cause = f.causes -> i.fingerprint ->> 'cause',
+      message = (select left(p.message, 200) from pattern p where p.cause = f.causes -> i.fingerprint ->> 'cause')
     from folded f
     where i.incident_id = any (array(select k.incident_id from known k)) and i.cause <> f.causes -> i.fingerprint ->> 'cause'
     returning i.incident_id, i.cause
@@ -28712,7 +29151,8 @@ $$;
 -- The error is read from rdq.attempt each time, so a purge or an erasure leaves no copy of it.
 
 -- Returns "type: message" of the attempt `latest`, if that is an extra attempt of recovery and has failed of another
--- cause than the incident's. Otherwise returns null. `latest` comes from _latest_try() or _latest_failure().
+-- cause than the incident's. Otherwise returns null. `latest` comes from _latest_try() or _latest_failure(). The
+-- message is as the caller may see it, so the result must not be stored.
 create or replace function rdq._changed_error(incident rdq.incident_record, latest rdq.attempt) returns text
 language plpgsql stable
 as $$
@@ -28727,7 +29167,7 @@ begin
   then
     return null;
   end if;
-  line := rdq._one_line(latest.message);
+  line := rdq._one_line(rdq._shown_message(latest.message, incident.queue));
   return case when rdq._cause_of(incident.handler, latest, null) <> incident.fingerprint then concat_ws(
     ': ', rdq._one_line(coalesce(latest.error_type, latest.outcome)),
     nullif(line, '') || case when length(line) = one_line_length then '...' else '' end
@@ -29517,7 +29957,7 @@ begin
     ),
     jsonb_build_object(
       'task_id', fact.task_id, 'fingerprint', fact.fingerprint, 'lane', fact.lane, 'lanes', (array_remove(lanes, null))[:100],
-      'again', again, 'error_class', fact.error_class, 'message', rdq._without_paths(fact.message), 'code_version', fact.code_version
+      'again', again, 'error_class', fact.error_class, 'message', rdq._message_for_event(fact.message), 'code_version', fact.code_version
     ) || case kind when 'new_cause' then jsonb_build_object('dead_reason', fact.kind, 'redrive_count', fact.life) else '{}' end
       || rdq._group_fields(first.handler || together.handlers, fact.fingerprint || together.fingerprints),
     -- The event's weight in the limit of five an hour: one for each lane. It is five at once if the cause is now
@@ -29599,13 +30039,6 @@ return case
   when cardinality(handlers) > 1 then jsonb_build_object('handlers', handlers[:100], 'fingerprints', fingerprints[:100])
   else '{}'
 end;
-
--- Returns "type: message" as a new line of an announcement, or null if both are missing.
-create or replace function rdq._error_for_chat(error_type text, message text) returns text
-language sql stable
-return E'\n' || rdq._quoted_for_chat(nullif(concat_ws(': ', error_type, message), ''))
-  -- A message of this length has probably been cut, because _observations() keeps only 200 characters.
-  || case when length(message) >= 200 then ' ...' else '' end;
 
 -- Lists up to five lanes for an announcement, as in ", lanes `a`, `b`", to follow the name of their queue. Returns null
 -- if there are none.
@@ -29830,13 +30263,13 @@ begin
       end
     ),
     jsonb_build_object(
-      'cause', first.cause, 'message', rdq._without_paths(first.message), 'lane', lane, 'lanes', s.lanes[:100],
+      'cause', first.cause, 'message', rdq._message_for_event(first.message), 'lane', lane, 'lanes', s.lanes[:100],
       'dead_letters', s.dead + beside, 'retrying', s.waiting, 'at_least', s.at_least
     ) || case kind when 'cause_ongoing' then jsonb_build_object('since', s.since) else jsonb_build_object('command', command) end
       || case when s.tasks > 0 then jsonb_build_object('delivered', s.delivered, 'given_up', s.given_up, 'tasks', s.tasks) else '{}' end
       || jsonb_strip_nulls(jsonb_build_object(
         'dead_elsewhere', elsewhere.letters, 'latest_error_type', latest.error_type,
-        'latest_message', rdq._without_paths(latest.message)
+        'latest_message', rdq._message_for_event(latest.message)
       )) || rdq._group_fields(s.handlers, s.fingerprints)
   );
 end
@@ -30729,7 +31162,7 @@ begin
     ),
     jsonb_build_object(
       'task_id', incident.task_id, 'lane', null, 'lanes', '[]'::jsonb, 'again', false, 'error_class', null,
-      'message', rdq._without_paths(incident.message), 'code_version', declined.code_version,
+      'message', rdq._message_for_event(incident.message), 'code_version', declined.code_version,
       'fingerprint', incident.cause
     )
   );
@@ -30771,7 +31204,7 @@ begin
       ) then rdq._expiry_for_chat() end
     ),
     jsonb_build_object(
-      'cause', incident.cause, 'message', rdq._without_paths(incident.message), 'lane', null, 'lanes', '[]'::jsonb,
+      'cause', incident.cause, 'message', rdq._message_for_event(incident.message), 'lane', null, 'lanes', '[]'::jsonb,
       'dead_letters', dead, 'retrying', waiting, 'at_least', finding = 'taken' or dead = most_letters,
       'command', command, 'fingerprint', incident.cause
     )
@@ -31272,7 +31705,8 @@ set lock_timeout = '5s'
 as $$
 begin
   perform rdq._require('worker', queue), rdq._queue(queue);
-  update rdq.source s set problem = left(source_problem.problem, 1000) where s.queue = source_problem.queue collate "C";
+  update rdq.source s set problem = left(rdq._kept_message(source_problem.problem), 1000)
+  where s.queue = source_problem.queue collate "C";
 end
 $$;
 
@@ -32168,7 +32602,7 @@ begin
   -- that was a released extra attempt too. The next claim then has the same attempt_no as this one.
   with renewed as (
     update rdq.attempt a
-    set (message, runner, started_at, finished_at) = (rdq._clip_message(messages[r.place]), r.runner, r.claimed_at, moment)
+    set (message, runner, started_at, finished_at) = (rdq._kept_message(messages[r.place]), r.runner, r.claimed_at, moment)
     from (
       select l.ordinality as place, l.runner, l.claimed_at, x::rdq.redriven as sent, (
         select a.ctid from rdq.attempt a
@@ -35099,7 +35533,7 @@ $$;
 
 comment on function rdq.purge(uuid, text) is
 'Deletes a task with its payload and its history. It must be `DEAD`, archived or not, or `SUCCEEDED`. The audit keeps its
-id, handler and status, and any payloads that were edited, until `rdq.erase_many` or `rdq.purge_audit` removes them.
+id, handler and status, and who has edited it, when and why, but not the payloads and headers of those edits.
 Errors: RD003, RD004, RD007, RD010.';
 
 -- Deletes those of the tasks that have ended, or only those that died until died_until, and returns them. Stops at
@@ -35177,10 +35611,33 @@ begin
       select a.queue from rdq.attempt a where a.task_id = s.id and (a.outcome = 'SUCCEEDED') is true limit 1
     ) a;
     stacks := stacks || rdq._delete_tasks(dead || succeeded, is_bulk => true);
+    perform rdq._forget_patches(dead || succeeded)
+    where rdq._may_be_audited(array[batch[1], batch[cardinality(batch)]]);
   end loop;
   if stacks is not null then
     perform rdq._collect_stacks(stacks);
   end if;
+end
+$$;
+
+-- Removes the patch of each redrive that has edited one of these deleted tasks, and has ended. The audit still has the
+-- edits of its other tasks. A run that is locked keeps its patch until _forget_runs() comes to it.
+create or replace function rdq._forget_patches(task_ids uuid[]) returns void
+language plpgsql
+-- Runs with the settings of _purge().
+as $$
+declare
+  runs constant uuid[] := array(
+    select (a.filter ->> 'redrive_id')::uuid from rdq.audit a where a.task_id = any (task_ids) and a.action = 'redrive'
+  );
+begin
+  update rdq.run r
+  set patch = null
+  where r.run_id = any (array(
+    select o.run_id from rdq.run o
+    where o.run_id = any (runs) and o.patch is not null and o.state in ('DONE', 'CANCELLED')
+    for update skip locked
+  ));
 end
 $$;
 
@@ -36911,7 +37368,7 @@ begin
         (s.overruled, about, '{was|were} withdrawn by {its|their} producer, and may run after a replacement'),
         (s.scheduled, about,
           '{is|are} scheduled for later, and {keeps its|keep their} start: '
-          'to run one now, redrive it alone with a run_at'),
+          'to run one now, redrive it alone with a run_at, after a cancel if it waits already'),
         (s.too_late, about,
           'had a deadline that has passed: {it|each} gets as much time again; check that a late result is still useful'),
         (s.short_span, about,
@@ -37232,19 +37689,22 @@ set plan_cache_mode = force_custom_plan
 as $$
 declare
   weight constant numeric := greatest(run.matched / 2000.0, 1);
+  whole_in constant jsonb := rdq._whole_in();
 begin
   return (
     with drawn as materialized (
       select distinct uuid_hash_extended(s.task_id, 0), s.task_id from rdq._selected_ids(run, task_ids, chosen) s order by 1 limit 2000
     ),
     sample as materialized (
-      select d.fingerprint, d.handler, d.error_type, d.message, d.lane_id, d.dead_at as at
+      select d.fingerprint, d.handler, d.error_type, d.message, d.queue, d.lane_id, d.dead_at as at
       from rdq._letters_among(array(select s.task_id from drawn s), '{dead,archived}') d
       union all
       select f.*
       from drawn s
       cross join lateral (
-        select rdq._cause_of(t.handler, a, null), t.handler, coalesce(a.error_type, nullif(a.outcome, 'FAILED')), left(a.message, 200), d.lane_id, a.finished_at
+        select
+          rdq._cause_of(t.handler, a, null), t.handler, coalesce(a.error_type, nullif(a.outcome, 'FAILED')),
+          left(a.message, 200), d.queue, d.lane_id, a.finished_at
         from rdq.due d
         join rdq.task t on t.id = d.task_id
         cross join lateral rdq._causing_attempt(d.task_id, d.life) a
@@ -37259,7 +37719,8 @@ begin
       from (
         select
           s.fingerprint collate "C", min(s.handler) as handler, min(s.error_type) as error_type, count(*) as size,
-          array_agg(s.message order by s.at desc) as texts, array_agg(s.lane_id) as lane_ids
+          array_agg(rdq._shown_message(s.message, s.queue, whole_in) order by s.at desc) as texts,
+          array_agg(s.lane_id) as lane_ids
         from sample s
         group by 1
         order by size desc, 1
@@ -38972,9 +39433,10 @@ begin
   if (
     select count(distinct (
       r.verb, r.states, r.is_listed, r.edit, r.edits_hash, r.clear_checkpoint,
-      case when known.forgotten_at is null then r.patch::text end,
+      case when known.patch is not null then r.patch::text end,
       r.to_queue, r.to_handler, r.to_handler_version, (r.filter ->> 'since')::timestamptz, (r.filter ->> 'until')::timestamptz,
-      r.filter - array['since', 'until', case when r.filter ? 'cause' then 'fingerprints' end, case when r.is_listed then 'queue' end]
+      r.filter - array['since', 'until', 'whole_in', case when r.filter ? 'cause' then 'fingerprints' end,
+        case when r.is_listed then 'queue' end]
         - case r.verb when 'purge' then 'where' else '' end
     ))
     from unnest(array[known, run]) r
@@ -39511,6 +39973,7 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   began_at constant timestamptz := (select r.began_at from rdq.run r where r.run_id = redrive_id);
+  whole_in constant jsonb := rdq._whole_in();
 begin
   return (
     with task as (
@@ -39530,7 +39993,7 @@ begin
       select
         k.task_id, k.reason is not null as dead, coalesce(k.fingerprint, c.fingerprint) collate "C" as fingerprint,
         coalesce((latest.attempt).error_type, nullif((latest.attempt).outcome, 'FAILED'), k.reason) collate "C" as error_type,
-        left((latest.attempt).message, 200) collate "C" as message,
+        rdq._shown_message(left((latest.attempt).message, 200), t.queue, whole_in) collate "C" as message,
         c.fingerprint = rdq._cause_of(t.handler, earlier.attempt, k.reason) or (
           ((latest.attempt).stack is null) <> ((earlier.attempt).stack is null)
           and (latest.attempt).error_type = (earlier.attempt).error_type
@@ -39540,7 +40003,8 @@ begin
       -- A broker's message that failed again after its success was presumed has become a new task. Its failure before
       -- the redrive belongs to the earlier task, whose id is in the header late_failure_of.
       cross join lateral (
-        select t.handler, coalesce(case when k.life = 0 then rdq._uuid_or_null(t.headers ->> 'late_failure_of') end, t.id) as sent_id
+        select t.queue, t.handler,
+          coalesce(case when k.life = 0 then rdq._uuid_or_null(t.headers ->> 'late_failure_of') end, t.id) as sent_id
         from rdq.task t
         where t.id = k.task_id
         limit 1
@@ -39607,13 +40071,17 @@ as $$
 declare
   patterns constant text[] := rdq._queue_patterns('viewer');
   cause constant text collate "C" := rdq._only_fingerprint(filter);
+  whole_in constant jsonb := rdq._whole_in();
   narrowed constant jsonb := jsonb_strip_nulls(jsonb_build_object(
-    'queue', filter ->> 'queue', 'lane', filter ->> 'lane', 'message', filter ->> 'message'
+    'queue', filter ->> 'queue', 'lane', filter ->> 'lane', 'message', filter ->> 'message', 'whole_in', whole_in
   ));
 begin
   return case when filter ?| '{fingerprint,cause}' then coalesce(
     (
-      select concat(coalesce(d.error_type, d.reason), ' in ', d.handler, ': ' || nullif(rdq._one_line(d.message), ''))
+      select concat(
+        coalesce(d.error_type, d.reason), ' in ', d.handler,
+        ': ' || nullif(rdq._one_line(rdq._shown_message(d.message, d.queue, whole_in)), '')
+      )
       from rdq._newest_of_cause(cause, 'infinity', 100) d
       where rdq._matches(d, narrowed, patterns)
       limit 1
@@ -41660,7 +42128,7 @@ begin
     -- Looks for a probe that the intake has released instead of sending. A probe's due_at is set to the time at which
     -- it was chosen, so it is among the due tasks with the latest due_at.
     (
-      select '; the last was not sent: ' || rdq._one_line(a.message)
+      select '; the last was not sent: ' || rdq._one_line(rdq._shown_message(a.message, incident.queue))
       from (
         select m.task_id from rdq.recovery_task m
         where m.incident_id = incident.incident_id and m.due_at <= (select clock_timestamp()) order by m.due_at desc limit 20
@@ -42201,7 +42669,7 @@ as $$
   -- A timeout gets the time of its statement, by which _faults_in() sees whether that statement is still running.
   select
     part, subject, case code when '57014' then statement_timestamp() else rdq._now() end, clock_timestamp() - began_at, code,
-    rdq._clip(message, 1024), true
+    rdq._clip(rdq._kept_message(message), 1024), true
 $$;
 
 -- Returns when the backoff after a fault ends. It lasts ten times as long as the failed work took, less a second, and
@@ -42266,7 +42734,10 @@ language sql stable
 as $$
   select distinct
     'warning', coalesce(r.verb || ' ' || r.run_id, q.queue, 'upkeep'),
-    format('upkeep fails in %s: %s%s', f.part, rdq._one_line(f.message), ' (' || nullif(f.code, '01000') || ')'),
+    format('upkeep fails in %s: %s%s', f.part, rdq._one_line(case
+      when f.may_log then f.message
+      else rdq._shown_message(f.message, coalesce(q.queue, r.filter ->> 'queue'), rdq._whole_in())
+    end), ' (' || nullif(f.code, '01000') || ')'),
     'select problems from rdq.tick();  -- is null within five minutes after you remove the cause, such as a foreign key'
   from rdq.upkeep_fault f
   left join rdq.queue q on q.queue = f.subject
@@ -44392,7 +44863,7 @@ set intervalstyle = 'postgres'
 set extra_float_digits = 1
 as $$
 declare
-  checked constant jsonb := rdq._with_pasted_rules(rdq._checked_settings(settings));
+  checked constant jsonb := rdq._with_pasted_rules(rdq._checked_settings(rdq._without_hidden_targets(queue, settings)));
   before rdq.queue;
   after rdq.queue := jsonb_populate_record(null::rdq.queue, rdq._default_settings() || checked);
   others_before jsonb;
@@ -44453,6 +44924,17 @@ exception when lock_not_available then
   perform rdq._refuse_busy(format('queue "%s"', queue));
 end
 $$;
+
+-- Returns settings without those targets that the caller has given back as rdq.queues shows them: redacted.
+create or replace function rdq._without_hidden_targets(queue text, settings jsonb) returns jsonb
+language sql stable
+return case when jsonb_typeof(settings) = 'object' then settings - array(
+  select s.setting
+  from rdq.event_target s
+  where s.queue = _without_hidden_targets.queue collate "C"
+    and not rdq._permitted(s.target ->> 'queue', rdq._known_patterns())
+    and settings -> s.setting = rdq._shown_targets(jsonb_build_object(s.setting, s.target)) -> s.setting
+) else settings end;
 
 -- Returns settings with the error_rules cleaned of the characters that rdq inserts into chat messages
 -- (base/copied.sql). So a rule whose error type was copied from a chat still matches.
@@ -45184,7 +45666,9 @@ left join lateral (
   where s.queue = q.queue and s.setting in ('dedupe_while', 'recover', 'handlers')
 ) o (settings) on true
 left join lateral (
-  select jsonb_object_agg(s.setting, s.target) from rdq.event_target s where s.queue = q.queue and s.target is not null
+  select rdq._shown_targets(jsonb_object_agg(s.setting, s.target))
+  from rdq.event_target s
+  where s.queue = q.queue and s.target is not null
 ) e (targets) on true
 where (select rdq._queue_patterns('viewer')) is null
   or q.queue like any ((select rdq._queue_patterns('viewer'))::text[]);
@@ -45193,7 +45677,8 @@ comment on view rdq.queues is
 'The queues and their settings. A null `ladder`, `handler_timeout` or `give_up_after` means none; a null
 `keep_succeeded` or `keep_dead` means for ever. A null `max_running`, `lane_max_running`, `lane_per_second` or
 `breaker` means no such limit; a null `lane_burst` is a tenth of the rate, rounded up. A null `on_dead` or `on_event`
-means no such events. `rdq.queue_settings` has the same as one JSON object.';
+means no such events; its `queue` and `handler` are `[rdq:redacted]` if you may neither see that queue nor submit to it.
+`rdq.queue_settings` has the same as one JSON object.';
 
 create or replace view rdq.queue_settings with (security_barrier) as
 select
@@ -45355,13 +45840,16 @@ and that no worker has reclaimed yet, except those whose handler is still runnin
   rate of the last thousand.';
 
 create or replace view rdq.endpoints with (security_barrier) as
-select e.queue, e.handler, e.url, e.timeout, e.secret, e.response_rules, e.created_at
+select
+  e.queue, e.handler, rdq._shown_url(e.url, e.queue, (select rdq._queue_patterns('worker'))) collate "C" as url,
+  e.timeout, e.secret, e.response_rules, e.created_at
 from rdq.endpoint e
 where (select rdq._queue_patterns('viewer')) is null
   or e.queue like any ((select rdq._queue_patterns('viewer'))::text[]);
 
 comment on view rdq.endpoints is
-'The handlers that are HTTP callbacks. The header fields that are sent along are not shown.';
+'The handlers that are HTTP callbacks. The header fields that are sent along are not shown. Only admins and
+workers of the queue see more of a `url` than its scheme and host, also in the audit.';
 
 -- Returns the runner names of the calls of rdq.work that are now running a handler, if the caller may see one of their
 -- queues.
@@ -45402,18 +45890,37 @@ select
   case when p.patterns is null or r.queues is null then r.queues else array(
     select q.queue from unnest(r.queues) q (queue) where q.queue like any (p.patterns)
   ) end as queues,
-  r.concurrency, r.in_flight, r.unreported, r.started_at,
+  r.concurrency, least(r.in_flight, own.tasks) as in_flight,
+  least(r.unreported, own.tasks - least(r.in_flight, own.tasks)) as unreported, r.started_at,
   r.seen_at, r.alive
 from rdq._shown_runner r
 -- With "offset 0", the caller's patterns are read once, and not for each runner and each of its queues.
 cross join (select rdq._queue_patterns('viewer') offset 0) as p (patterns)
+-- A runner reports its totals. If it also serves a queue that the caller may not see, they are cut to its leases in the
+-- caller's queues, which are counted once for all runners, by lease_by_expiry.
+left join lateral (
+  select coalesce(((
+    select jsonb_object_agg(c.runner, c.tasks)
+    from (
+      select l.runner, count(*) as tasks
+      from rdq.lease l
+      where l.queue = any (array(select q.queue from rdq.queues q))
+      group by l.runner
+    ) c
+  ) -> r.runner)::integer, 0)
+  where p.patterns is not null and exists (
+    select from unnest(r.queues) q (queue) where not q.queue like any (p.patterns)
+    union all
+    select from rdq.queue q where r.queues is null and not q.queue like any (p.patterns)
+  )
+) own (tasks) on true
 where p.patterns is null or r.queues is null or exists (
   select from unnest(r.queues) q (queue) where q.queue like any (p.patterns)
 );
 
 comment on view rdq.runners is
 'The runners that were seen in the last day: their queues, how many handlers they run, and how many results they
-have not reported yet. Null `queues` means all queues. `alive` is true if a runner was seen in the last 30
+have not reported yet. Both count only the queues that you may see. Null `queues` means all queues. `alive` is true if a runner was seen in the last 30
 seconds, or is a call of `rdq.work` whose handler is running.';
 
 create or replace view rdq.audit_log with (security_barrier) as
@@ -45422,13 +45929,29 @@ select
   case when a.filter ?| '{where,message}' then rdq._shown_filter(a.filter) else a.filter end as filter,
   a.affected, a.reason,
   case
-    when a.action in ('redrive', 'revert') and a.before ? 'payload'
-      then a.before || '{"payload": null}' || rdq._payload_fields(a.queue, decode(a.before ->> 'payload', 'base64'))
+    when a.action in ('redrive', 'revert') then case
+      when (select t.id from rdq.task t where t.id = a.task_id) is null then rdq._without_contents(a.before)
+      when a.before ? 'payload'
+        then a.before || '{"payload": null}' || rdq._payload_fields(a.queue, decode(a.before ->> 'payload', 'base64'))
+      else a.before
+    end
+    when a.before ?| '{on_dead,on_event}' then rdq._shown_targets(a.before)
+    when a.action in ('set_endpoint', 'drop_endpoint') and a.before ? 'url' then a.before || jsonb_build_object(
+      'url', rdq._shown_url(a.before ->> 'url', a.queue, (select rdq._queue_patterns('worker')))
+    )
     else a.before
   end as before,
   case
-    when a.action in ('redrive', 'revert') and a.after ? 'payload'
-      then a.after || '{"payload": null}' || rdq._payload_fields(a.queue, decode(a.after ->> 'payload', 'base64'))
+    when a.action in ('redrive', 'revert') then case
+      when (select t.id from rdq.task t where t.id = a.task_id) is null then rdq._without_contents(a.after)
+      when a.after ? 'payload'
+        then a.after || '{"payload": null}' || rdq._payload_fields(a.queue, decode(a.after ->> 'payload', 'base64'))
+      else a.after
+    end
+    when a.after ?| '{on_dead,on_event}' then rdq._shown_targets(a.after)
+    when a.action in ('set_endpoint', 'drop_endpoint') and a.after ? 'url' then a.after || jsonb_build_object(
+      'url', rdq._shown_url(a.after ->> 'url', a.queue, (select rdq._queue_patterns('worker')))
+    )
     else a.after
   end as after,
   a.login
@@ -45450,7 +45973,7 @@ comment on view rdq.audit_log is
 'What operators, admins and retention have changed, newest first: who, when, what, how many and why, with the
 values before and after. `actor` is the setting `rdq.actor`, or otherwise the user of the session. `login` is always
 the user of the session. The `payload` of an edit is null unless you are an inspector of the queue, and is redacted
-as in `rdq.envelope`.';
+as in `rdq.envelope`. Once the task is deleted, its `payload`, `headers` and `lane` are null, and `erased` is true.';
 
 -- Pages: tasks and the audit, a few rows at a time, however many there are.
 --
@@ -47105,7 +47628,7 @@ as $$
 begin
   return (
     select jsonb_build_object(
-      'reason', rdq._one_line(s.message), 'count', rdq._snoozes_in(s.detail),
+      'reason', rdq._one_line(rdq._shown_message(s.message, d.queue)), 'count', rdq._snoozes_in(s.detail),
       'left', rdq._max_snoozes() - rdq._counted_snoozes(s.detail), 'give_up_at', nullif(d.give_up_at, 'infinity')
     )
     from rdq.due d, rdq._final_snooze(d.task_id, d.life) s
@@ -47490,7 +48013,7 @@ declare
   end;
   death jsonb := jsonb_build_object(
     'dead_reason', letter.reason, 'dead_at', letter.dead_at, 'fingerprint', letter.fingerprint,
-    'error', rdq._error_line(letter.error_type, letter.message),
+    'error', rdq._error_line(letter.error_type, rdq._shown_message(letter.message, task.queue)),
     'snoozed', nullif(rdq._died_of_snoozing(letter.error_class, letter.error_type), false),
     'is_late',
     nullif(rdq._died_of_snoozing(letter.error_class, letter.error_type) and letter.reason = 'DEADLINE', false),
@@ -47673,7 +48196,8 @@ begin
 
   latest := case when latest.queue = task.queue then latest else own.failure end;
   return query
-  select 'denied', null, not_before, jsonb_build_object('error', rdq._error_line(latest.error_type, latest.message))
+  select 'denied', null, not_before,
+    jsonb_build_object('error', rdq._error_line(latest.error_type, rdq._shown_message(latest.message, task.queue)))
   where rdq._blames_credentials(latest) and (own.letter).reason is distinct from 'CANCELLED'
     and not rdq._died_of_snoozing((own.letter).error_class, (own.letter).error_type)
     -- In the states PROVEN and SENDING a probe has succeeded since, so the denial is over.
@@ -47940,8 +48464,8 @@ begin
     when exists (select from rdq._unroutable u where u.task_id = task.id) then 'unroutable'
   end;
   facts := jsonb_build_object(
-    'release_reason', rdq._one_line(attempt.message), 'released_at', attempt.finished_at, 'runner', attempt.runner,
-    'releases', releases
+    'release_reason', rdq._one_line(rdq._shown_message(attempt.message, task.queue)),
+    'released_at', attempt.finished_at, 'runner', attempt.runner, 'releases', releases
   );
   return next;
 end
@@ -49170,7 +49694,10 @@ begin
   cross join lateral (
     select
       array_agg(distinct rdq._cause_of(s.handler, a, null)) as prints,
-      min(concat_ws(': ', coalesce(a.error_type, nullif(a.outcome, 'FAILED')), left(a.message, 200))) filter (where f.place = 1) as error
+      min(concat_ws(
+        ': ', coalesce(a.error_type, nullif(a.outcome, 'FAILED')),
+        rdq._shown_message(left(a.message, 200), _failing_runners.queue)
+      )) filter (where f.place = 1) as error
     from unnest(s.ids, s.numbers) with ordinality f (task_id, attempt_no, place)
     join rdq.attempt a on (a.task_id, a.attempt_no) = (f.task_id, f.attempt_no)
   ) e
@@ -50472,17 +50999,22 @@ set plan_cache_mode = force_generic_plan
 as $$
   select
     'error', s.queue,
-    case when t.is_gone
-      then format('%s names queue "%s", which does not exist', s.setting, t.name)
-      else format('%s cannot submit to queue "%s"%s', s.setting, t.name, ' (' || rdq._one_line(s.problem) || ')')
+    case
+      when t.is_hidden then format('%s cannot submit to a queue that you may not see', s.setting)
+      when t.is_gone then format('%s names queue "%s", which does not exist', s.setting, t.name)
+      else format('%s cannot submit to queue "%s"%s', s.setting, t.name,
+        ' (' || rdq._one_line(rdq._shown_message(s.problem, s.queue)) || ')')
     end || coalesce('; ' || rdq._with_noun(nullif(w.events, 0), 'event is', 'events are') || ' kept until that is fixed', ''),
-    case when t.is_gone
+    case
+      when t.is_hidden then 'select * from rdq.doctor();  -- as a role that may see all queues'
+      when t.is_gone
       then format('select rdq.create_queue(%L);  -- or discard the events: select rdq.alter_queue(%L, ''{"%s": null}'');', t.name, s.queue, s.setting)
       else format('select * from rdq.tick(queues => array[%L]);  -- tries again; if it fails, the doctor says why', s.queue)
     end
   from rdq.event_target s
   cross join lateral (
-    select s.target ->> 'queue' as name, (select q.queue from rdq.queue q where q.queue = s.target ->> 'queue') is null as is_gone
+    select s.target ->> 'queue' as name, (select q.queue from rdq.queue q where q.queue = s.target ->> 'queue') is null as is_gone,
+      not rdq._permitted(s.target ->> 'queue', (select rdq._known_patterns())) as is_hidden
   ) t
   cross join lateral (
     -- The events that wait in the outbox. One with a key may simply be waiting for the next tick, so it counts as stuck
@@ -50655,7 +51187,8 @@ as $$
   select
     'warning', n.queue,
     format('tasks of handler %s are handed back again and again, the last time %s ago: %s', n.handler,
-      rdq._in_words(statement_timestamp() - max(n.finished_at)), rdq._one_line((array_agg(n.message order by n.finished_at desc))[1])),
+      rdq._in_words(statement_timestamp() - max(n.finished_at)),
+      rdq._one_line(rdq._shown_message((array_agg(n.message order by n.finished_at desc))[1], n.queue))),
     'select * from rdq.runners where alive;  -- start a runner that has the handler, or may call its endpoint (--allow-destination); '
       'for a handler in SQL, correct its function; after a shutdown, raise --grace; or redrive the tasks with to_handler once they are dead'
   from (
@@ -51717,7 +52250,12 @@ as $$
   with width as materialized (
     select
       a.attrelid, a.attnum,
-      coalesce((1 - s.null_frac) * s.avg_width, case when a.attlen > 0 then a.attlen else 32 end) as bytes
+      coalesce(
+        case when a.attstattarget = 0 and pg_total_relation_size(c.oid) > least_bytes
+          then rdq._sampled_width(c.oid, a.attname)
+        end,
+        (1 - s.null_frac) * s.avg_width, case when a.attlen > 0 then a.attlen else 32 end
+      ) as bytes
     from pg_class c
     join pg_attribute a on a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped
     left join pg_stats s on s.schemaname = 'rdq' and s.tablename = c.relname and s.attname = a.attname
@@ -51755,6 +52293,26 @@ as $$
       from width w
       where w.attrelid = r.table and (r.columns is null or w.attnum = any (r.columns))
     )
+$$;
+
+-- Returns the bytes that a column without statistics takes in a row, on average; null if it finds no row.
+create or replace function rdq._sampled_width(relation regclass, column_name name) returns real
+language plpgsql stable
+as $$
+declare
+  sample_pages constant integer := 100;
+  pages constant bigint := pg_relation_size(relation) / current_setting('block_size')::integer;
+  -- A larger value is stored out of line, and the row has a pointer to it.
+  most_inline constant integer := 2032;
+  pointer_bytes constant integer := 18;
+  width real;
+begin
+  execute format(
+    'select avg(case when v.bytes > $1 then $2 else coalesce(v.bytes, 0) end)
+    from %s t tablesample system ($3) repeatable (0), pg_column_size(t.%I) v (bytes)', relation, column_name
+  ) into width using most_inline, pointer_bytes, 100.0 * sample_pages / greatest(pages, sample_pages);
+  return width;
+end
 $$;
 
 -- Returns what the server knows about each table: its live and dead rows, after how many dead rows autovacuum
@@ -52110,7 +52668,7 @@ begin
     case when w.needs_person then 'warning' else 'info' end, q.queue::text,
     format('tasks of handler %s have not recovered from %s; %s',
       (r.incident).handler, coalesce(rdq._one_line((r.incident).error_type), 'an error'), e.clause),
-    format('select * from rdq.history(%L);  -- has the whole error', (r.latest).task_id)
+    format('select * from rdq.history(%L);  -- has more of the error', (r.latest).task_id)
   from rdq.recovery_queue q
   cross join lateral (
     select i as incident, rdq._latest_failure(i.incident_id) as latest
@@ -52373,12 +52931,14 @@ language plpgsql stable
 as $$
 begin
   return array(
-    select rdq._quoted_for_chat(concat_ws(': ', e.error_type, e.message))
+    select distinct rdq._quoted_for_chat(concat_ws(': ', e.error_type, m.message))
     from (
       select a.error_type, left(a.message, 200) collate "C" from rdq.attempt a where a.task_id = any (task_ids)
       union
       select t.error_type, t.message from rdq.incident_record t where t.task_id = any (task_ids)
     ) e (error_type, message)
+    -- Incidents have the whole message, and so have the events that 0.8.0 has stored.
+    cross join unnest(array[e.message, rdq._message_for_event(e.message)]) m (message)
     where e.message <> ''
   );
 end
@@ -52486,7 +53046,7 @@ return run.state not in ('DONE', 'CANCELLED') and exists (
   select from rdq.batch b, unnest(b.task_ids) g (id) where b.run_id = run.run_id and (select true from rdq.task t where t.id = g.id)
 );
 
--- The audit of an erasure. This is the one place that changes rows of the audit: it removes payloads and masks terms,
+-- The audit of an erasure. It removes payloads from the rows of the audit and masks terms,
 -- and leaves who did what, when, and to how many. erase.sql explains the arguments.
 
 -- Returns a row of the audit with the matches of `pattern` replaced by "[erased]". is_traced says that the row is about
@@ -52813,10 +53373,13 @@ begin
   -- rdq.upkeep_fault keeps the errors of failed ticks. One that an application's trigger has raised may quote any
   -- payload, so all such messages are removed. If the fault persists, the next tick writes its message again.
   update rdq.upkeep_fault f set message = 'its message was erased' where not f.may_log;
+  -- With this setting, the purge leaves the audit and the patches to the steps below.
+  perform set_config('rdq.erasing', 'on', true);
   perform rdq._remove_tasks(ids);
   -- The events about the tasks are searched for again, because cancelling the tasks may have submitted more.
   told := rdq._lock_tasks(rdq._events_about(traced));
   perform rdq._remove_tasks(told);
+  perform set_config('rdq.erasing', '', true);
   traced := traced || told;
   entries := rdq._entries_to_erase(traced, sieves, pattern, patterns);
   masked := rdq._added(array[
@@ -52953,7 +53516,7 @@ begin
 
   return query
   -- The path and the query of a URL may be a secret.
-  select 'endpoint', e.queue, e.handler, substring(e.url from '^env:.*|^[a-z]+://[^/?]+') from rdq.endpoint e
+  select 'endpoint', e.queue, e.handler, rdq._shown_url(e.url, e.queue, whole_in => '{}') from rdq.endpoint e
   union all
   select t.setting, t.queue, t.target ->> 'handler', 'queue ' || (t.target ->> 'queue')
   from rdq.event_target t
@@ -53765,7 +54328,7 @@ as $$
         causes, failures, find_cause, _causes, _cause_names, _retry_fingerprint, _shown_filter, lane_tasks, recovering_tasks,
         _recover_until, _busy_runners, help, cause_advice, handler_policies, declared_policies,
         describe_schedule, sources, awaited, origin_of, _sent_at, _sent_from, _sent_span,
-        _stored_role, _changed_role, _server_id, _stamp}'),
+        _shown_targets, _shown_url, _without_contents, _stored_role, _changed_role, _server_id, _stamp}'),
     ('inspector', '{inspector, viewer}',
       '{payload, payload_text, payloads, in_common, dlq_in_common, _hidden_by_queue, _shown_payload, _as_jsonb, _as_text,
         rehearse, _check_rehearsal, _call_and_undo, _task_to_rehearse, _rows_written, _rows_between,
