@@ -65,7 +65,7 @@ class Runtime:
         for pool in self._pools:
             await pool.open()
         ticks = self.settings.upkeep and not self.settings.read_only
-        works = [
+        works: list[Callable[[], Awaitable[None]]] = [
             partial(self.wakeups.run, self.database.connector),
             partial(keep_up, self.database, ticks),
             *([partial(keep_counts, self.database)] if ticks else []),
