@@ -1,5 +1,5 @@
 -- ANALYZE keeps no samples of what can be somebody's data or a secret: they would outlive a purge, an erasure and a
--- reset in pg_stats. A hash counts too, since it confirms a guess.
+-- reset in pg_stats. A hash counts too, since it confirms a guess. Only lane_id is left, which plans need.
 --
 -- This step alters many tables, but its lock blocks only a vacuum, and no call. sql/upgrade/begin.sql takes it first.
 do $$

@@ -85,6 +85,18 @@ begin
   -- {"error": ...}, the object may be the payload. So may what Pydantic calls its input.
   shown := regexp_replace(shown, E'input_value=[^\n]*', 'input_value=""]', 'g');
   shown := regexp_replace(shown, E'^((?:[^{]|\\{\\w*\\})*)\\{(?!\\w*\\}|\\W*(?:type\\W+)?errors?\\W).*', E'\\1<value>');
+  -- A gist finds PostgreSQL's row only at the start of a line, and knows only the quotation marks of ASCII. It also
+  -- keeps the text of an element of XML, and that of a model of Django, as in <Customer: Kim>.
+  shown := regexp_replace(shown, E'(?:\\s|\\\\+n)*(?:DETAIL|CONTEXT|\\[SQL):.*|(\\)=|row contains )\\(.*', E'\\1');
+  shown := regexp_replace(
+    shown, E'[\\u00ab\\u201c\\u201e\\u300c][^\\u00bb\\u201c\\u201d\\u300d]*.?|(<\\w+: )[^<>]+|(>)[^<>]+(?=</)',
+    E'\\1\\2<value>', 'g'
+  );
+  -- Not every code is that of an error, as in "wrong security code 737". A long number is never taken for one.
+  shown := regexp_replace(
+    shown, E'(?<!(?:error|status|exit|response|return|result|reply|with)[ _]?)(code\\W+)[A-Z]{0,2}[0-9]+',
+    E'\\1' || '0000000', 'gi'
+  );
   shown := rdq._gist(shown);
   -- The gist has no digits but those of its codes, and no quotation marks but one whose end was cut off.
   return regexp_replace(
@@ -109,8 +121,9 @@ create or replace function rdq._redacted_stack(stack text, message text) returns
 language plpgsql immutable parallel safe
 as $$
 declare
-  -- Python, with its line of source, also in a group. Java and C#. Node.js. Go, whose line before has arguments. SQL.
-  frame constant text := E'^[ |]*File "[^"]*", line [0-9]+(?:, in \\S+)?$(?:\n(?: *[|] )?    +[^ |+^~].*)?'
+  -- Python, also in a group, with its line of source unless that is the text of a SyntaxError, which has no "in".
+  -- Java. Node.js. Go, whose line before has arguments. SQL.
+  frame constant text := E'^[ |]*File "[^"]*", line [0-9]+(?:$|, in \\S+$(?:\n(?: *[|] )?    +[^ |+^~].*)?)'
     || E'|^[ |]*Traceback \\(most recent call last\\):$'
     || E'|^\\s+at [\\w.$/<>@-]+\\([\\w .$:]*\\)$'
     || E'|^\\s+at (?:[\\w.$<> [\\]]+ \\()?\\S+:[0-9]+:[0-9]+\\)?'

@@ -145,7 +145,7 @@ declare
   -- What precedes a ? tells a query from prose, SQL and a regular expression. A fragment may have parameters too, and
   -- JDBC has them after a semicolon.
   query constant text := E'(?:/(?:[^\\s"?]*[^\\s"?\\\\(*+])?[?#]|(?:^|["'']|[.:]\\w+)[?]|\\w[?]\\w\\w|://[^\\s"]*;)'
-    || E'[\\w%$][^\\s"=?]*' || equals;
+    || E'[\\w%$][^\\s"=?]*' || equals || E'|(?:://|url: /)[^\\s"?]*[?][^\\s"=]*' || equals;
   name constant text := E'((?:[?#&;]|\\\\u0026)[^\\s"''<>=?#&;,(){}\\\\]+' || equals || ')';
   -- A character of a value, also an escaped one. Punctuation at the end belongs to the text around the URL.
   inner_part constant text := E'[^\\s"`<>\\\\&,;#]|[;#](?!\\w+=)|\\\\+(?:/|u(?!002[267]|003[ce]))';

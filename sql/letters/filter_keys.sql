@@ -106,6 +106,16 @@ language sql immutable parallel safe
 -- Inlined. strpos() would also count the characters before the match, and take twice as long for one deep in the message.
 return split_part(message collate "C", typed, 1) <> message or rdq._has_copied(message, typed);
 
+-- As _contains(), for what is left of a message after its redaction.
+create or replace function rdq._redacted_contains(message text, typed text) returns boolean
+language plpgsql immutable strict parallel safe
+as $$
+begin
+  message := rdq._redacted_message(message);
+  return rdq._contains(message, typed);
+end
+$$;
+
 -- Tells whether a letter matches a filter, and its queue matches patterns. Null counts as false.
 create or replace function rdq._matches(letter rdq.dead, filter jsonb, patterns text[]) returns boolean
 language sql stable
@@ -116,12 +126,11 @@ return rdq._cause_matches(
     filter, letter.queue, letter.handler, letter.error_type, letter.error_class, letter.reason, letter.fingerprint
   )
   and (filter ->> 'code_version' is null or letter.code_version = filter ->> 'code_version')
+  -- The whole message is not tested first, although that would be quicker: the time would tell what it contains.
   and (filter ->> 'message' is null or case
     when not filter ? 'whole_in' or filter -> 'whole_in' ? letter.queue
       then rdq._contains(letter.message, filter ->> 'message')
-    -- Redacting is slow. A text without its marks can be in the result only if it is in the message.
-    when filter ->> 'message' ~ '[<>()]|[.]{3}' or rdq._contains(letter.message, filter ->> 'message')
-      then rdq._contains(rdq._redacted_message(letter.message), filter ->> 'message')
+    else rdq._redacted_contains(letter.message, filter ->> 'message')
   end)
   and (filter ->> 'since' is null or letter.dead_at >= rdq._bound(filter, 'since'))
   and (filter ->> 'until' is null or letter.dead_at < rdq._bound(filter, 'until'))

@@ -84,10 +84,9 @@ as $$
   cross join lateral (
     select case
       when rdq._has(a.error_type, sieves, pattern) then 'error_type'
-      when hidden is distinct from '[]' then case
-        when not rdq._has(a.message, sieves, pattern) then null
-        when rdq._has(rdq._redacted_message(a.message), sieves, pattern) then 'message'
-      end
+      when hidden is distinct from '[]' then (
+        select 'message' from rdq._redacted_message(a.message) r (message) where rdq._has(r.message, sieves, pattern)
+      )
       when rdq._has(a.message, sieves, pattern) then 'message'
       when a.stack is not null and coalesce(
         (

@@ -280,7 +280,8 @@ select
   a.affected, a.reason,
   case
     when a.action in ('redrive', 'revert') then case
-      when (select t.id from rdq.task t where t.id = a.task_id) is null then rdq._without_contents(a.before)
+      when (select t.created_at <= a.at from rdq.task t where t.id = a.task_id) is not true
+        then rdq._without_contents(a.before)
       when a.before ? 'payload'
         then a.before || '{"payload": null}' || rdq._payload_fields(a.queue, decode(a.before ->> 'payload', 'base64'))
       else a.before
@@ -293,7 +294,8 @@ select
   end as before,
   case
     when a.action in ('redrive', 'revert') then case
-      when (select t.id from rdq.task t where t.id = a.task_id) is null then rdq._without_contents(a.after)
+      when (select t.created_at <= a.at from rdq.task t where t.id = a.task_id) is not true
+        then rdq._without_contents(a.after)
       when a.after ? 'payload'
         then a.after || '{"payload": null}' || rdq._payload_fields(a.queue, decode(a.after ->> 'payload', 'base64'))
       else a.after

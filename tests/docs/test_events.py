@@ -45,7 +45,7 @@ def test_a_chat_gets_one_message_for_each_cause_and_its_url_stays_secret(
         monkeypatch.setenv("CHAT_WEBHOOK_URL", f"{chat.url}s/{TOKEN}")
         options = ("--allow-destination", "127.0.0.1", "--log-level", "info", "--log-errors")
         with RunnerProcess(database, tmp_path, *options, queue="alerts") as runner:
-            die(db, "KeyError", "'total'", 100)
+            die(db, "Declined", "card 4242 has expired", 100)
             wait_until(lambda: len(chat.requests) == 2)
             die(db, "OSError", f"cannot post to {chat.url}s/{TOKEN}", 100)
             wait_until(lambda: count(db, "rdq.tasks where status = 'SUCCEEDED'") == 2)

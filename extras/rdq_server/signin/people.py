@@ -53,7 +53,7 @@ _HAS_ENDED: Final = f"""
         select from unnest(%(memberships)s::text[]) was
         join pg_catalog.pg_auth_members m
           on (m.roleid, m.member) = (split_part(was, '/', 1)::oid, split_part(was, '/', 2)::oid)
-        where {_MEMBERSHIP} <> all (%(memberships)s::text[])
+        group by m.roleid, m.member having every({_MEMBERSHIP} <> all (%(memberships)s::text[]))
       ) as has_ended"""
 _LOCKED_OUT: Final = f"""
     select oid::bigint as id from pg_catalog.pg_roles

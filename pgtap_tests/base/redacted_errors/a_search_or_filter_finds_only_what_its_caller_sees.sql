@@ -43,6 +43,10 @@ select is(
   'viewer:open,secret operator:secret admin:', 'and what they were shown'
 );
 select is(
+  pg_temp.found_by($$ select h ->> 'queue' as queue from rdq.search('card <id> was'), jsonb_array_elements(hits) h $$),
+  'viewer:open,secret operator:secret admin:', 'also by a search'
+);
+select is(
   pg_temp.found_by($$ select t.queue from rdq.tasks t, rdq.history(t.task_id) h where h.stack like '%line 3, in charge%' $$),
   'viewer: operator:open,secret admin:open,secret', 'an operator sees the frames'
 );

@@ -27,6 +27,8 @@ from unnest(array[
   'Get "https://<sk_test_0123456789abcdef:***>@pay.example/": EOF',
   'No suitable driver found for jdbc:sqlserver://db.example;user=<sa>;password=<pa55>',
   'No suitable driver found for jdbc:oracle:thin:scott/<tiger>@db.example:1521',
+  'failed: https://a.example/x?&key=<k3y>',
+  'failed: https://a.example/x*?[a]=<1>&key=<k3y>',
   -- These have nothing to mask.
   'Is the server running? Set retries=3&wait=1 if so. Why?',
   'bad SQL: select * from a/b where x=? and y=?;z=1 values (?,?)',
