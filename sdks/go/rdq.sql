@@ -1911,7 +1911,7 @@ $$;
 create index if not exists dead_to_retain on rdq.dead (queue, dead_at) where not coalesce(blocks, false);
 
 -- ANALYZE keeps no samples of what can be somebody's data or a secret: they would outlive a purge, an erasure and a
--- reset in pg_stats. A hash counts too, since it confirms a guess.
+-- reset in pg_stats. A hash counts too, since it confirms a guess. Only lane_id is left, which plans need.
 --
 -- This step alters many tables, but its lock blocks only a vacuum, and no call. sql/upgrade/begin.sql takes it first.
 do $$
@@ -2862,7 +2862,7 @@ declare
   -- What precedes a ? tells a query from prose, SQL and a regular expression. A fragment may have parameters too, and
   -- JDBC has them after a semicolon.
   query constant text := E'(?:/(?:[^\\s"?]*[^\\s"?\\\\(*+])?[?#]|(?:^|["'']|[.:]\\w+)[?]|\\w[?]\\w\\w|://[^\\s"]*;)'
-    || E'[\\w%$][^\\s"=?]*' || equals;
+    || E'[\\w%$][^\\s"=?]*' || equals || E'|(?:://|url: /)[^\\s"?]*[?][^\\s"=]*' || equals;
   name constant text := E'((?:[?#&;]|\\\\u0026)[^\\s"''<>=?#&;,(){}\\\\]+' || equals || ')';
   -- A character of a value, also an escaped one. Punctuation at the end belongs to the text around the URL.
   inner_part constant text := E'[^\\s"`<>\\\\&,;#]|[;#](?!\\w+=)|\\\\+(?:/|u(?!002[267]|003[ce]))';
@@ -6567,8 +6567,8 @@ end
 $$;
 
 comment on function rdq.errors_are_redacted(text) is
-'Tells whether you see only redacted errors in a queue, or without one, in any queue that you may see. That is so wherever
-you may not read whole payloads, since an error may quote its payload. Errors: RD007.';
+'Tells whether you see only redacted errors in a queue. Without `queue`, it is true if that holds for any that you may
+see. It holds wherever you may not read whole payloads, since an error may quote its payload. Errors: RD007.';
 
 -- Tells whether the caller may read the whole payloads of a queue, and so its errors, checkpoints and return values.
 create or replace function rdq._sees_whole_payloads(queue text) returns boolean
@@ -6624,6 +6624,18 @@ begin
   -- {"error": ...}, the object may be the payload. So may what Pydantic calls its input.
   shown := regexp_replace(shown, E'input_value=[^\n]*', 'input_value=""]', 'g');
   shown := regexp_replace(shown, E'^((?:[^{]|\\{\\w*\\})*)\\{(?!\\w*\\}|\\W*(?:type\\W+)?errors?\\W).*', E'\\1<value>');
+  -- A gist finds PostgreSQL's row only at the start of a line, and knows only the quotation marks of ASCII. It also
+  -- keeps the text of an element of XML, and that of a model of Django, as in <Customer: Kim>.
+  shown := regexp_replace(shown, E'(?:\\s|\\\\+n)*(?:DETAIL|CONTEXT|\\[SQL):.*|(\\)=|row contains )\\(.*', E'\\1');
+  shown := regexp_replace(
+    shown, E'[\\u00ab\\u201c\\u201e\\u300c][^\\u00bb\\u201c\\u201d\\u300d]*.?|(<\\w+: )[^<>]+|(>)[^<>]+(?=</)',
+    E'\\1\\2<value>', 'g'
+  );
+  -- Not every code is that of an error, as in "wrong security code 737". A long number is never taken for one.
+  shown := regexp_replace(
+    shown, E'(?<!(?:error|status|exit|response|return|result|reply|with)[ _]?)(code\\W+)[A-Z]{0,2}[0-9]+',
+    E'\\1' || '0000000', 'gi'
+  );
   shown := rdq._gist(shown);
   -- The gist has no digits but those of its codes, and no quotation marks but one whose end was cut off.
   return regexp_replace(
@@ -6648,8 +6660,9 @@ create or replace function rdq._redacted_stack(stack text, message text) returns
 language plpgsql immutable parallel safe
 as $$
 declare
-  -- Python, with its line of source, also in a group. Java and C#. Node.js. Go, whose line before has arguments. SQL.
-  frame constant text := E'^[ |]*File "[^"]*", line [0-9]+(?:, in \\S+)?$(?:\n(?: *[|] )?    +[^ |+^~].*)?'
+  -- Python, also in a group, with its line of source unless that is the text of a SyntaxError, which has no "in".
+  -- Java. Node.js. Go, whose line before has arguments. SQL.
+  frame constant text := E'^[ |]*File "[^"]*", line [0-9]+(?:$|, in \\S+$(?:\n(?: *[|] )?    +[^ |+^~].*)?)'
     || E'|^[ |]*Traceback \\(most recent call last\\):$'
     || E'|^\\s+at [\\w.$/<>@-]+\\([\\w .$:]*\\)$'
     || E'|^\\s+at (?:[\\w.$<> [\\]]+ \\()?\\S+:[0-9]+:[0-9]+\\)?'
@@ -22278,6 +22291,16 @@ language sql immutable parallel safe
 -- Inlined. strpos() would also count the characters before the match, and take twice as long for one deep in the message.
 return split_part(message collate "C", typed, 1) <> message or rdq._has_copied(message, typed);
 
+-- As _contains(), for what is left of a message after its redaction.
+create or replace function rdq._redacted_contains(message text, typed text) returns boolean
+language plpgsql immutable strict parallel safe
+as $$
+begin
+  message := rdq._redacted_message(message);
+  return rdq._contains(message, typed);
+end
+$$;
+
 -- Tells whether a letter matches a filter, and its queue matches patterns. Null counts as false.
 create or replace function rdq._matches(letter rdq.dead, filter jsonb, patterns text[]) returns boolean
 language sql stable
@@ -22288,12 +22311,11 @@ return rdq._cause_matches(
     filter, letter.queue, letter.handler, letter.error_type, letter.error_class, letter.reason, letter.fingerprint
   )
   and (filter ->> 'code_version' is null or letter.code_version = filter ->> 'code_version')
+  -- The whole message is not tested first, although that would be quicker: the time would tell what it contains.
   and (filter ->> 'message' is null or case
     when not filter ? 'whole_in' or filter -> 'whole_in' ? letter.queue
       then rdq._contains(letter.message, filter ->> 'message')
-    -- Redacting is slow. A text without its marks can be in the result only if it is in the message.
-    when filter ->> 'message' ~ '[<>()]|[.]{3}' or rdq._contains(letter.message, filter ->> 'message')
-      then rdq._contains(rdq._redacted_message(letter.message), filter ->> 'message')
+    else rdq._redacted_contains(letter.message, filter ->> 'message')
   end)
   and (filter ->> 'since' is null or letter.dead_at >= rdq._bound(filter, 'since'))
   and (filter ->> 'until' is null or letter.dead_at < rdq._bound(filter, 'until'))
@@ -45930,7 +45952,8 @@ select
   a.affected, a.reason,
   case
     when a.action in ('redrive', 'revert') then case
-      when (select t.id from rdq.task t where t.id = a.task_id) is null then rdq._without_contents(a.before)
+      when (select t.created_at <= a.at from rdq.task t where t.id = a.task_id) is not true
+        then rdq._without_contents(a.before)
       when a.before ? 'payload'
         then a.before || '{"payload": null}' || rdq._payload_fields(a.queue, decode(a.before ->> 'payload', 'base64'))
       else a.before
@@ -45943,7 +45966,8 @@ select
   end as before,
   case
     when a.action in ('redrive', 'revert') then case
-      when (select t.id from rdq.task t where t.id = a.task_id) is null then rdq._without_contents(a.after)
+      when (select t.created_at <= a.at from rdq.task t where t.id = a.task_id) is not true
+        then rdq._without_contents(a.after)
       when a.after ? 'payload'
         then a.after || '{"payload": null}' || rdq._payload_fields(a.queue, decode(a.after ->> 'payload', 'base64'))
       else a.after
@@ -46224,7 +46248,7 @@ left join lateral (
       (3, 'runs', '(^|_)runs?($|_)'),
       (4, 'dead letters', '^(dlq|dead|archive|import)|^(redrive|rehearse|restore|purge|skip|set_checkpoint)$'),
       (5, 'tasks', '^(tasks|running|retry|payload|history|envelope|search|full_id|why|attempt|cancel|erase|checkpoint)'),
-      (5, 'tasks', '^result$'),
+      (5, 'tasks', '^(result|errors_are_redacted)$'),
       (6, 'queues', '(?<!refused_)queue|endpoint|retention|correct_times'),
       (6, 'queues', '^(drop|declared|handler)_polic|schedule|snooze_stats'),
       (7, 'lanes', 'lane'),
@@ -46329,10 +46353,9 @@ as $$
   cross join lateral (
     select case
       when rdq._has(a.error_type, sieves, pattern) then 'error_type'
-      when hidden is distinct from '[]' then case
-        when not rdq._has(a.message, sieves, pattern) then null
-        when rdq._has(rdq._redacted_message(a.message), sieves, pattern) then 'message'
-      end
+      when hidden is distinct from '[]' then (
+        select 'message' from rdq._redacted_message(a.message) r (message) where rdq._has(r.message, sieves, pattern)
+      )
       when rdq._has(a.message, sieves, pattern) then 'message'
       when a.stack is not null and coalesce(
         (

@@ -28,8 +28,8 @@ end
 $$;
 
 comment on function rdq.errors_are_redacted(text) is
-'Tells whether you see only redacted errors in a queue, or without one, in any queue that you may see. That is so wherever
-you may not read whole payloads, since an error may quote its payload. Errors: RD007.';
+'Tells whether you see only redacted errors in a queue. Without `queue`, it is true if that holds for any that you may
+see. It holds wherever you may not read whole payloads, since an error may quote its payload. Errors: RD007.';
 
 -- Tells whether the caller may read the whole payloads of a queue, and so its errors, checkpoints and return values.
 create or replace function rdq._sees_whole_payloads(queue text) returns boolean

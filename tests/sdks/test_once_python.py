@@ -1,4 +1,4 @@
-"""A task that runs once is not repeated if a real client hides a request behind a failed connect."""
+"""A task that runs once is not repeated if a real client hides a request behind a refusal."""
 
 import socket
 import threading

@@ -59,7 +59,7 @@ select from rdq.alter_queue('q', '{"recover": true}');
 update rdq.attempt set detail = '{"snoozes": 1000}' where detail = '{"snoozes": 16}';
 select from rdq.lease l, rdq.snooze(l.task_id, l.claim_token, '1 second', 'export ' || l.task_id);
 select is(pg_temp.listed(), 'h SNOOZED 0 18', 'tasks that die of snoozing have one cause, whatever they had failed of');
-select matches(pg_temp.hear(), '^New cause.*SNOOZED: still waiting after 1000.*did not come in time.$', 'for the chat');
+select matches(pg_temp.hear(), '^New cause.*SNOOZED: still waiting after .*did not come in time.$', 'for the chat');
 select is(last_error_type, 'SNOOZED', 'and in rdq.tasks') from rdq.tasks where task_id = pg_temp.id('_3');
 select is(regrouped, 0::bigint, 'a regroup agrees') from rdq.regroup('q');
 select is(rdq.cause_kind(pg_temp.id('_3')), null, 'it is no outage');

@@ -30,9 +30,9 @@ def pause(backlog, runner, queue):
 
 def wait_until_heard(backlog, runner, name="marker"):
     """Notifications arrive in order, so send one that is logged, and wait for that."""
-    marker = {"queue": "q", "lane": name, "state": "OPEN", "open_until": "later"}
+    marker = {"queue": "q", "lane": "", "state": "OPEN", "open_until": name}
     backlog.rows("select pg_notify('rdq_lane', %s)", json.dumps(marker))
-    wait_until(lambda: any(event.get("lane") == name for event in runner.events))
+    wait_until(lambda: any(event.get("open_until") == name for event in runner.events))
 
 
 def first_attempts(backlog):

@@ -77,7 +77,14 @@ def test_the_failures_of_real_libraries_read_back_and_keep_their_fingerprints(db
         {"type": "E", "class": "PERMANENT", "message": each["message"], "stack": each["stack"]}
         for each in FAILURES[:1000]
     ]
-    expected = [(each["stack"], alone(db, "h", each)) for each in given]
+    kept = db.execute(
+        "select rdq._kept_stack(s) from unnest(%s::text[]) s", [[each["stack"] for each in given]]
+    )
+    expected = [(stack, alone(db, "h", each)) for [stack], each in zip(kept, given, strict=True)]
+    assert all(
+        stack == each["stack"] or "***" in stack
+        for (stack, _), each in zip(expected, given, strict=True)
+    )
     assert stored(db, report(db, given)) == expected
 
 
