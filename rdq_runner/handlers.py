@@ -190,7 +190,8 @@ class Handlers(Mapping[str, Handler]):
 
         :param name: the name under which tasks are submitted.
         :param queue: gives the function the methods of `QueuedHandler`, which submit to this queue.
-            The handler still runs the tasks of any queue.
+            A runner that is given no queues serves it. The handler still runs the tasks of any
+            queue.
         :param payload: a dataclass or a Pydantic model. The function is called with an object of it
             after the task, and a payload that does not fit is a `MalformedPayload`. It needs the
             extra ``pydantic``.
@@ -237,6 +238,7 @@ class Handlers(Mapping[str, Handler]):
                 name=name,
                 function=function,
                 is_async=_is_async(function),
+                queue=queue,
                 concurrency=concurrency,
                 timeout=seconds,
                 isolation=isolation,
@@ -320,6 +322,7 @@ class Handlers(Mapping[str, Handler]):
             )
             guarded = calls.guarded()
             self.handler(name, **options)(calls.handler(guarded))
+            self._registrations[name] = replace(self.registration(name), queue=queue)
             return guarded
 
         return register

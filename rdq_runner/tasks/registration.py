@@ -20,6 +20,7 @@ class Registration:
     name: str
     function: Handler
     is_async: bool
+    queue: str | None = None
     concurrency: int | None = None
     timeout: float | None = None
     isolation: Isolation = "thread"
