@@ -86,12 +86,27 @@ create table rdq.queue (
 );
 
 -- A setting of a queue that has no column above, such as recover. Without a row, see _unstored_settings().
--- The row "handlers.NAME" is no setting, but the policy that workers have declared for that handler.
+-- Rows whose name begins with "handlers." are no settings, but what workers have declared: admin/declarations.sql.
 create table rdq.queue_setting (
   queue text collate "C" not null,
   setting text collate "C" not null,
   value jsonb not null,
   primary key (queue, setting)
+);
+
+-- Policies that workers have declared, which any number of queues share. By the digest, equal ones are stored once.
+create table rdq.declaration (
+  id uuid not null,
+  digest bytea not null,
+  primary key (id)
+);
+
+-- What a declaration has for one handler.
+create table rdq.declared_policy (
+  handler text collate "C" not null,
+  declaration_id uuid not null,
+  policy jsonb not null,
+  primary key (declaration_id, handler)
 );
 
 -- What was submitted. The row changes only if a redrive edits it. Its state is the table that has its ticket: due, lease,

@@ -36,7 +36,7 @@ TABLES: Final = {
     "engine/": "queue_setting due lease dead archived dedupe edited tally claim_request "
     "low_water spared runner streak endpoint redriven death_count event_target outbox "
     "outcome key_end withdrawal horizon lane_floor upkeep_mark saved_value parked_deadline "
-    "dead_event",
+    "dead_event declaration declared_policy",
     "lanes/": "lane turn gate gate_spill stopping",
     # An envelope carries the origin, a filter can name a run, and brokers correct a run's counts.
     "letters/": "origin run",

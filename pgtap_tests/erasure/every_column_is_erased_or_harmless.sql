@@ -37,7 +37,7 @@ from (values (false,
   *.stamp token.id token_use.id ended_session.id upkeep_fault.part upkeep_fault.subject upkeep_fault.code '
   -- Harmless: other settings.
   'queue.on_version_mismatch queue.lane_by queue.lane_order queue.lane_on_dead queue.breaker queue.redact queue_setting.value
-  event_target.target'
+  event_target.target declared_policy.policy declaration.digest'
 )) l (is_harmless, names), regexp_split_to_table(l.names, E'\\s+') c (name);
 
 create temporary view textual as

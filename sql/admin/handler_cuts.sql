@@ -14,12 +14,12 @@ as $$
   cross join lateral rdq._cuts(rdq._decide_policy(q, g.given, null), array(select jsonb_object_keys(g.given))) c
   union all
   select c.setting, c.cut_by, true, format('its code cannot raise the queue''s %s of 1', c.setting),
-    jsonb_build_object(c.setting, rdq._declared_policies(q.queue) -> handler -> c.setting)
+    jsonb_build_object(c.setting, (select e.entry -> c.setting from rdq._entry(q.queue, handler) e))
   from rdq._policy_cuts(q, handler, null) c
   where c.setting = c.cut_by
 $$;
 
--- Returns the handlers of a queue that have a policy.
+-- Returns the handlers of a queue that have a policy, without those that are listed only in another.
 create or replace function rdq._handlers_with_policy(queue text) returns setof text
 language sql stable
 as $$
@@ -55,6 +55,54 @@ begin
 end
 $$;
 
+-- Returns how many policies a declaration judges for each kind of notice, so that a worker with many starts soon.
+create or replace function rdq._most_judged() returns integer
+language sql immutable
+return 100;
+
+-- Raises the notices of _warn_of_policies() for handlers whose policy has just been declared in some queues.
+create or replace function rdq._warn_of_declared(queues text[], handlers text[]) returns void
+language plpgsql stable
+as $$
+declare
+  changed constant jsonb := (select jsonb_object_agg(h.name, true) from unnest(handlers) h (name));
+begin
+  perform rdq._warn_of_policies(c.queue, array[c.handler])
+  from (
+    select q.name as queue, h.key as handler
+    from (
+      select p.*
+      from rdq._distinct_policies(queues) p
+      where exists (
+        select from jsonb_each_text(p.handlers) h where changed ? h.key and rdq._listed_in(p.alike, h.value) <> '{}'
+      )
+      limit rdq._most_judged()
+    ) p
+    cross join jsonb_each_text(p.handlers) h
+    cross join unnest(rdq._listed_in(p.alike, h.value)) q (name)
+    where changed ? h.key and (select true from rdq._handler_cuts(p.settings, p.handler) limit 1)
+    limit rdq._most_judged()
+  ) c;
+end
+$$;
+
+-- Returns the arguments of _warn_of_lower_budget() for those of some handlers that have one of the entries, as an array
+-- of objects. The caller has noted so many already.
+create or replace function rdq._budgets(queues text[], entries jsonb, handlers text[], noted integer) returns jsonb
+language sql stable
+as $$
+  select coalesce(jsonb_agg(jsonb_build_object(
+    'queue', p.queue, 'handler', p.handler, 'attempts', (rdq._handler_policy(p.queue, p.handler)).max_attempts
+  )), '[]')
+  from (
+    select q.name as queue, h.name as handler
+    from unnest(handlers) h (name)
+    cross join unnest(rdq._listed_in(queues, entries -> h.name ->> 'queue')) q (name)
+    where entries ? h.name
+    limit rdq._most_judged() - noted
+  ) p
+$$;
+
 -- Raises a notice for each of the handlers that may be misspelt: the queue has tasks, but knows no such name.
 create or replace function rdq._warn_of_unknown_handlers(queue text, handlers text[]) returns void
 language plpgsql stable
@@ -67,7 +115,7 @@ declare
   seen constant text[] collate "C" := array(select t.handler from rdq._sample_tasks(queue) t);
   known constant text[] collate "C" := seen || array(
     select e.handler from rdq.endpoint e where e.queue = _warn_of_unknown_handlers.queue collate "C"
-    union select jsonb_object_keys(rdq._declared_policies(queue))
+    union select jsonb_object_keys(rdq._entries(queue))
   );
   unknown text;
 begin

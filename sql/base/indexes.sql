@@ -76,6 +76,8 @@ as $$
       ('death_count', 'death_count_by_time',
         'create index death_count_by_time on rdq.death_count (queue, last_at) where folded'),
       ('death_count', 'death_count_pkey', 'primary key (queue, folded, fingerprint, last_at, id)'),
+      ('declaration', 'declaration_pkey', 'primary key (id)'),
+      ('declared_policy', 'declared_policy_pkey', 'primary key (declaration_id, handler)'),
       ('dedupe', 'dedupe_pkey', 'primary key (queue, key_hash)'),
       ('dedupe', 'dedupe_task_id_key', 'unique (task_id)'),
       ('dedupe', 'dedupe_with_suffix',

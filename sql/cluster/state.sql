@@ -22,7 +22,7 @@ as $$
   select p.kind, q.queue, null, p.content
   from rdq.queue q
   cross join lateral (
-    values ('handlers', rdq._other_settings(q.queue) -> 'handlers'), ('declared', rdq._declared_policies(q.queue))
+    values ('handlers', rdq._other_settings(q.queue) -> 'handlers'), ('declared', rdq._entries(q.queue))
   ) p (kind, content)
   where p.content <> '{}'
   union all
@@ -84,7 +84,9 @@ begin
   elsif kind = 'declared' then
     -- A policy that code has declared is taken whole, or not at all. Merging it key by key could give a mix of two
     -- versions that nobody has written.
-    perform rdq.declare_policies(array[queue], content || rdq._declared_policies(queue));
+    content := content - array(select jsonb_object_keys(rdq._entries(queue)));
+    perform rdq._checked_entries(jsonb_object_agg(e.key, e.value - 'kept')) from jsonb_each(content) e having count(*) > 0;
+    perform rdq._declare(array[queue], content);
   elsif kind = 'pause' and rdq._own_pause(here) is null then
     perform rdq._set_pause(queue, true, content ->> 'reason');
   elsif kind = 'pause' then

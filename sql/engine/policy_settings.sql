@@ -49,6 +49,39 @@ begin
 end
 $$;
 
+-- Returns the policies of a worker as entries (admin/declarations.sql): checked, without nulls, and with the queue that
+-- a handler names. Refuses (RD002) anything else.
+create or replace function rdq._checked_entries(policies jsonb) returns jsonb
+language plpgsql immutable
+as $$
+declare
+  bare jsonb;
+  named jsonb;
+  checked jsonb;
+begin
+  if jsonb_typeof(policies) = 'object' then
+    select
+      jsonb_object_agg(p.key, case jsonb_typeof(p.value) when 'object' then p.value - 'queue' else p.value end),
+      jsonb_object_agg(p.key, p.value -> 'queue') filter (where p.value -> 'queue' <> 'null')
+    into bare, named
+    from jsonb_each(policies) p;
+  end if;
+  checked := rdq._checked_policies('policies', coalesce(bare, policies));
+  if exists (select from jsonb_each(named) n where jsonb_typeof(n.value) <> 'string') then
+    raise sqlstate 'RD002' using
+      message = 'the key "queue" of a policy is not a string',
+      hint = 'Give the name of the queue that the handler names, or leave the key out.';
+  end if;
+  perform rdq._check_name('queue', n.name) from (select distinct e.value from jsonb_each_text(named) e) n (name);
+  return (
+    select coalesce(jsonb_object_agg(
+      p.key, jsonb_strip_nulls(coalesce(nullif(p.value, 'null'), '{}') || jsonb_build_object('queue', named -> p.key))
+    ), '{}')
+    from jsonb_each(checked) p
+  );
+end
+$$;
+
 -- Returns the setting "handlers" after a checked change. A null removes a value, a handler, or all. Refuses (RD002) a
 -- result that is too large, because each failure in the queue reads it.
 create or replace function rdq._merged_policies(stored jsonb, change jsonb) returns jsonb

@@ -69,19 +69,25 @@ declare
 begin
   return exists (
     select
-    from rdq.queue q
+    from (
+      select q as policy from rdq.queue q where q.queue = any (chosen)
+      union all
+      select rdq._policy(p.settings, p.handler, null, has_policies => true) from rdq._distinct_policies(chosen) p
+      offset 0
+    ) p
+    cross join lateral (select (p.policy).*) q
     -- Without a ladder, the first delay is the shortest.
     cross join unnest(coalesce(q.ladder, array[least(q.backoff_base, q.backoff_cap)])) d (delay)
     -- A retry without a delay is announced.
-    where q.queue = any (chosen) and (not q.notify or d.delay > '0' and d.delay * (1 - q.jitter) < usual_poll)
+    where not q.notify or d.delay > '0' and d.delay * (1 - q.jitter) < usual_poll
   );
 end
 $$;
 
 comment on function rdq.needs_looks(text[]) is
 'Returns whether tasks can come unannounced between two polls. That is so if one of the queues has `notify` off, or can
-have a retry with a delay below five seconds, because only the session that schedules a retry knows of it.
-Null `queues` means every queue in which the caller may work.
+have a retry with a delay below five seconds, by its settings or by the policy of a handler. Only the session that
+schedules a retry knows of it. Null `queues` means every queue in which the caller may work.
 
 Errors: RD001, RD002, RD007.';
 

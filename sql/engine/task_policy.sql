@@ -4,7 +4,7 @@
 --
 --   1. the task's own max_attempts
 --   2. the queue's setting "handlers", which is one row of rdq.queue_setting
---   3. what a worker has declared for the handler, in the row "handlers.NAME" (admin/handler_policies.sql)
+--   3. what a worker has declared for the handler, with the bans that are kept (admin/declarations.sql)
 --
 -- A value that was given is never cut by a default. A value of the queue that equals its default counts as one.
 -- Nothing here writes or locks. The view rdq.tasks may call no new function, and so spells out the rule for max_attempts.
@@ -37,10 +37,37 @@ begin
 end
 $$;
 
--- Returns the name of the row of rdq.queue_setting that has what was declared for a handler.
+-- Returns the name of a row of rdq.queue_setting: for '', the queue's list of declarations, and for a handler, its
+-- single entry (admin/declarations.sql).
 create or replace function rdq._declared_row(handler text) returns text
 language sql immutable parallel safe
 return 'handlers.' || handler;
+
+-- Returns one row with the entry that was declared for a handler in a queue; it is empty if there is none.
+create or replace function rdq._entry(queue text, handler text) returns table (entry jsonb)
+language sql stable
+-- Inlined. Reads queue_setting_pkey and declared_policy_pkey.
+as $$
+  select coalesce(
+    (
+      select s.value from rdq.queue_setting s
+      where s.queue = _entry.queue collate "C" and s.setting = rdq._declared_row(_entry.handler) collate "C"
+    ),
+    (
+      select d.policy
+      from rdq.queue_setting s
+      cross join jsonb_object_keys(s.value) l (id)
+      cross join lateral (
+        select d.policy from rdq.declared_policy d
+        where d.declaration_id = l.id::uuid and d.handler = _entry.handler collate "C"
+        limit 1
+      ) d
+      where s.queue = _entry.queue collate "C" and s.setting = rdq._declared_row('')
+      limit 1
+    ),
+    '{}'
+  )
+$$;
 
 -- Returns the values that the setting "handlers" and the code give for a handler, the nearer for each key.
 create or replace function rdq._given_policy(settings rdq.queue, handler text) returns jsonb
@@ -56,11 +83,9 @@ begin
     coalesce((
       select s.value -> handler from rdq.queue_setting s where s.queue = settings.queue and s.setting = 'handlers'
     ), '{}'),
-    coalesce((
-      select s.value from rdq.queue_setting s
-      where s.queue = settings.queue and s.setting = rdq._declared_row(handler) collate "C"
-    ), '{}')
-  into overruled, declared;
+    e.entry - '{queue,kept}'::text[]
+  into overruled, declared
+  from rdq._entry(settings.queue, handler) e;
   -- With a limit of 1, an operator has forbidden repeats. A deploy must not undo that.
   if settings.ambiguous_attempts = 1 and declared -> 'ambiguous_attempts' <> '1' then
     declared := declared - 'ambiguous_attempts';
@@ -208,10 +233,7 @@ as $$
   cross join lateral (
     select
       g.given || jsonb_strip_nulls(jsonb_build_object('max_attempts', _policy_cuts.max_attempts)) as own,
-      (
-        select s.value from rdq.queue_setting s
-        where s.queue = settings.queue and s.setting = rdq._declared_row(handler) collate "C"
-      ) as declared
+      (select e.entry from rdq._entry(settings.queue, handler) e) as declared
   ) o
   cross join lateral (
     values

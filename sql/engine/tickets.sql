@@ -104,6 +104,17 @@ select
       select
         coalesce((
           select s.value from rdq.queue_setting s where s.queue = task.queue and s.setting = 'handlers.' || task.handler
+        ), (
+          select d.policy
+          from rdq.queue_setting s
+          cross join jsonb_object_keys(s.value) l (id)
+          cross join lateral (
+            select d.policy from rdq.declared_policy d
+            where d.declaration_id = l.id::uuid and d.handler = task.handler
+            limit 1
+          ) d
+          where s.queue = task.queue and s.setting = 'handlers.'
+          limit 1
         ), '{}') as declared,
         coalesce((
           select s.value -> task.handler from rdq.queue_setting s where s.queue = task.queue and s.setting = 'handlers'

@@ -50,7 +50,8 @@ declare
         (26, '{incident_news}'),
         (27, '{gate_spill, horizon, lane_floor, upkeep_mark}'),
         (30, '{parked_deadline, saved_value}'),
-        (42, '{dead_event}')
+        (42, '{dead_event}'),
+        (43, '{declaration, declared_policy}')
     ) t (revision, names)
     where t.revision > revision_before
   );

@@ -16,25 +16,28 @@ as $$
     where s.key = any (rdq._policy_keys()) or s.key = 'give_up_after'
   )
   select
-    'warning', q.queue, concat('handler ' || c.handler || ': ', c.finding),
-    format('select rdq.alter_queue(%L, %L);%s', q.queue, c.change, case
+    'warning', c.queue, concat('handler ' || c.handler || ': ', c.finding),
+    format('select rdq.alter_queue(%L, %L);%s', c.queue, c.change, case
       when c.remedy ? 'ambiguous_attempts'
         then '  -- only if a repeat does no harm, since such an attempt may have done its work'
       when c.setting = 'give_up_after' and c.cutter = 'max_attempts'
-        and not exists (select from rdq._recover_setting(q.queue))
+        and not exists (select from rdq._recover_setting(c.queue))
         then '  -- or set recover to true, which gets through an outage with far fewer calls'
     end)
-  from rdq.queue q
-  cross join lateral (
-    select null as handler, c.*, c.remedy as change from rdq._cuts(q, rdq._given_settings(q)) c
+  from (
+    select q.queue, null as handler, c.*, c.remedy as change
+    from rdq.queue q
+    cross join lateral rdq._cuts(q, rdq._given_settings(q)) c
     -- Skip queues whose retry settings are all defaults, as most are.
-    where not to_jsonb(q) @> (select u.schedule from usual u)
+    where rdq._permitted(q.queue, patterns) and not to_jsonb(q) @> (select u.schedule from usual u) and not c.is_meant
     union all
-    select h.name, c.*, jsonb_build_object('handlers', jsonb_build_object(h.name, c.remedy))
-    from rdq._handlers_with_policy(q.queue) h (name)
-    cross join lateral rdq._handler_cuts(q, h.name) c
+    select q.name, h.key, c.*, jsonb_build_object('handlers', jsonb_build_object(h.key, c.remedy))
+    from rdq._distinct_policies(array(select q.queue from rdq.queue q where rdq._permitted(q.queue, patterns))) p
+    cross join lateral (select * from rdq._handler_cuts(p.settings, p.handler) c where not c.is_meant offset 0) c
+    -- Naming c makes the planner look for a cut before it lists the handlers and their queues.
+    cross join jsonb_each_text(case when c.setting is not null then p.handlers end) h
+    cross join unnest(rdq._listed_in(p.alike, h.value)) q (name)
   ) c
-  where rdq._permitted(q.queue, patterns) and not c.is_meant
 $$;
 
 -- Finds entries of error_rules that seem to be meant for a recent error, which has nevertheless got another class.

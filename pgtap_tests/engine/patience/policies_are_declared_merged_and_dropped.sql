@@ -11,8 +11,9 @@ select is(pg_temp.policies(), 'a max_attempts 20 code, a ambiguous_attempts 20 i
 select pg_temp.stored() as before \gset
 select from rdq.declare_policies(null, '{"a": {"max_attempts": 20, "jitter": 0.5}}');
 select is(pg_temp.stored(), :'before', 'the same again writes nothing');
-select is((select remedy from rdq.declare_policies('{q}', '{"a": {}}')), $$select rdq.drop_policy('q', 'a');$$, 'an old worker is told');
-select is(pg_temp.stored(), :'before', 'and removes nothing');
+select is_empty($$select from rdq.declare_policies('{q}', '{"a": {}}')$$, 'a worker without the policy starts');
+select is(pg_temp.policies(), null, 'and that replaces it');
+select from rdq.declare_policies('{q}', '{"a": {"max_attempts": 20, "jitter": 0.5}}');
 select ok((select not settings::text ~ 'handlers[.]' from rdq.queue_settings), 'a declaration is no setting');
 
 select is((pg_temp.error_of(format('select rdq.declare_policies(''{q}'', %L)', policies))).message, message, message)

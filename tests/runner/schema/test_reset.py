@@ -28,6 +28,7 @@ update rdq.low_water set due_from = now() + interval '1 day';
 select setval('rdq.horizon_era', 1), setval('rdq.horizon_time', rdq._seq_at(now() + '1 day'));
 """
 SETTINGS = {"queue", "queue_setting", "lane", "endpoint", "access", "token", "ended_session"}
+SETTINGS |= {"declaration", "declared_policy"}
 
 
 @pytest.fixture

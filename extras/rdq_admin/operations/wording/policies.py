@@ -9,6 +9,7 @@ from rdq_admin.operations.parsing import times
 _SOURCES: Final = {
     "handlers": "the setting handlers",
     "code": "its code",
+    "kept": "a ban that earlier code has declared",
     "implied": "its other values",
 }
 
