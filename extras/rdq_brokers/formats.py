@@ -57,7 +57,7 @@ def _big_endian(value: object, size: int) -> int | None:
     return int.from_bytes(value) if is_number else None  # type: ignore[arg-type]
 
 
-def _time(value: object, pattern: str | None = None) -> float | None:
+def moment(value: object, pattern: str | None = None) -> float | None:
     """Read a datetime, seconds since the epoch, or a text in ISO 8601 or by a pattern."""
     try:
         if written := text(value):
@@ -75,7 +75,7 @@ def celery_expiry(headers: Headers) -> float | None:
     """Read the `expires` of a Celery task. Like Celery, it takes a time without a zone for UTC."""
     if not headers.keys() >= {"task", "id"}:
         return None
-    return _time(text(headers.get("expires") or headers.get(LIFTED_EXPIRY)))
+    return moment(text(headers.get("expires") or headers.get(LIFTED_EXPIRY)))
 
 
 def _spring_kafka(prefix: str, headers: Headers) -> Failure:
@@ -185,7 +185,7 @@ def _masstransit(headers: Headers) -> Failure:
         stack=text(headers.get("MT-Fault-StackTrace")),
         origin=unquote(address.partition("?")[0].rpartition("/")[2]) or None,
         group=text(headers.get("MT-Fault-ConsumerType")),
-        time=_time(headers.get("MT-Fault-Timestamp")),
+        time=moment(headers.get("MT-Fault-Timestamp")),
     )
 
 
@@ -195,7 +195,7 @@ def _nservicebus(headers: Headers) -> Failure:
         message=text(headers.get("NServiceBus.ExceptionInfo.Message")),
         stack=text(headers.get("NServiceBus.ExceptionInfo.StackTrace")),
         origin=text(headers.get("NServiceBus.FailedQ")),
-        time=_time(headers.get("NServiceBus.TimeOfFailure"), "%Y-%m-%d %H:%M:%S:%f Z"),
+        time=moment(headers.get("NServiceBus.TimeOfFailure"), "%Y-%m-%d %H:%M:%S:%f Z"),
     )
 
 
@@ -204,20 +204,43 @@ def _lambda(headers: Headers) -> Failure:
     return Failure(type=f"Lambda {code or 'error'}", message=text(headers.get("ErrorMessage")))
 
 
+def _eventbridge(headers: Headers) -> Failure:
+    return Failure(type=text(headers.get("ERROR_CODE")), message=text(headers.get("ERROR_MESSAGE")))
+
+
 def _deaths(headers: Headers) -> list[Headers]:
     deaths = headers.get("x-death")
     return [d for d in deaths if isinstance(d, dict)] if isinstance(deaths, list) else []
 
 
 def death_of(headers: Headers) -> Headers:
-    """Return the entry of RabbitMQ's x-death that is the failure, with the time of the newest."""
+    """Return the entry of RabbitMQ's x-death that is the failure."""
     if not (deaths := _deaths(headers)):
         return {}
     # The newest comes first. A message also expires in a queue that only delays its retry.
     death = next((d for d in deaths if text(d.get("reason")) != "expired"), deaths[0])
     keys = death.get("routing-keys")
     key = keys[0] if keys and isinstance(keys, list) else None
-    return {**death, "key": key, "time": deaths[0].get("time")}
+    return {**death, "key": key}
+
+
+def _last_death_at(deaths: list[Headers]) -> float | None:
+    """Estimate when a message died last: an entry has only the time of its first death.
+
+    Deaths repeat where a message circles through a delay queue. Each round takes that queue's
+    delay, which shows between the deaths of the first round, and an unknown time in the consumer.
+    """
+    if not deaths or (first := moment(deaths[0].get("time"))) is None:
+        return None
+    if not (repeats := _repeats(deaths[0])):
+        return first
+    times = [(moment(death.get("time")) or first, _repeats(death)) for death in deaths]
+    began = min(time for time, is_repeated in times if is_repeated)
+    return first + repeats * (max(time for time, _ in times) - began)
+
+
+def _repeats(death: Headers) -> int:
+    return max(count - 1, 0) if isinstance(count := death.get("count"), int) else 0
 
 
 def _rabbitmq(headers: Headers) -> Failure:
@@ -226,7 +249,7 @@ def _rabbitmq(headers: Headers) -> Failure:
         type=text(death.get("reason")),
         message=text(headers.get("task")) or text(death.get("key")),  # Celery names its task
         origin=text(death.get("queue")),
-        time=_time(death.get("time")),
+        time=_last_death_at(_deaths(headers)),
     )
 
 
@@ -253,6 +276,11 @@ _SPRING: Final = (
 )
 _NSERVICEBUS: Final = tuple(
     f"NServiceBus.{n}" for n in ("ExceptionInfo.", "FailedQ", "TimeOfFailure", "Retries")
+)
+_EVENTBRIDGE: Final = (
+    *("ERROR_CODE", "ERROR_MESSAGE", "EXHAUSTED_RETRY_CONDITION", "RETRY_ATTEMPTS", "TARGET_ARN"),
+    *("RULE_ARN", "SCHEDULE_ARN", "SCHEDULED_TIME", "EXECUTION_ID"),
+    *("IS_PAYLOAD_TRUNCATED", "CONTAINS_INVALID_PAYLOAD"),
 )
 _SHARE_GROUP: Final = "__dlq.errors.topic"
 STREAMS: Final = "__streams.errors.topic"
@@ -291,6 +319,8 @@ WRITERS: Final = (
         _lambda,
         "sqs",
     ),
+    Writer("ERROR_CODE RULE_ARN", _EVENTBRIDGE, _eventbridge, "sqs"),
+    Writer("ERROR_CODE SCHEDULE_ARN", _EVENTBRIDGE, _eventbridge, "sqs"),
     Writer("x-death", ("x-first-death-", "x-last-death-"), _rabbitmq, "rabbitmq", is_broker=True),
 )
 # The signs of those that copy all headers of a message to its letter. Names that people also choose
@@ -385,7 +415,7 @@ def ends_with_death(
     is_springs = routing_key == f"error.{text(headers.get('x-original-routingKey')) or ''}"
     if is_springs and not (isinstance(keys, list) and routing_key in keys):
         return False
-    died_at = _time(newest.get("time")) or math.inf
+    died_at = moment(newest.get("time")) or math.inf
     return not any((read(headers).time or 0) >= died_at for read in (_masstransit, _nservicebus))
 
 

@@ -118,11 +118,11 @@ def _from_envelope(
     if not (source.fields or _MENTIONS_ERROR.search(whole)):
         return {}, {}
     json.loads(whole)  # or what follows the object would be lost
-    rest, found = _members(whole), {}
+    rest, found = members(whole), {}
     paths = {p: path for p, path in source.fields.items() if p != "ignore" and path[0] == "$"}
     for part, path in paths.items():
         with suppress(KeyError):
-            found[part] = reduce(lambda raw, name: _members(raw)[name], path.split(".")[1:], whole)
+            found[part] = reduce(lambda raw, name: members(raw)[name], path.split(".")[1:], whole)
     for path in [*paths.values(), *source.fields.get("ignore", ())]:
         rest.pop(path.removeprefix("$."), None)
     # `message` is last: beside another body, it is that of the error.
@@ -154,16 +154,16 @@ def _from_envelope(
     ):
         return {part: _bytes(found.get(part)) for part in paths}, {}
 
-    if error := _members(found.get("message", "")):
+    if error := members(found.get("message", "")):
         found |= {p: error[n] for n, p in _OF_ERROR.items() if n in error and p not in paths}
-    if (record := _members(found.get("body", ""))).keys() >= {"key", "value", "offset"}:
+    if (record := members(found.get("body", ""))).keys() >= {"key", "value", "offset"}:
         found |= {n: record[n] for n in ("key", "headers", "partition", "offset") if n in record}
         rest |= {n: raw for n, raw in record.items() if not _OF_RECORD.fullmatch(n)}
         content = _bytes(record["value"])
     if "body_base64" in found:
         content = b64decode(_bytes(found["body_base64"]) or b"", validate=True)
     inner = {
-        n.encode().decode(): _bytes(raw) for n, raw in _members(found.get("headers", "")).items()
+        n.encode().decode(): _bytes(raw) for n, raw in members(found.get("headers", "")).items()
     }
     # Only Kafka's headers are plain bytes, and only its key is the application's to choose.
     restored = {"key", "headers" if inner else ""} if source.broker == "kafka" else set()
@@ -180,7 +180,7 @@ def _from_envelope(
     return {part: value for part, value in parts.items() if part not in CONTENT}, rest
 
 
-def _members(raw: str) -> dict[str, str]:
+def members(raw: str) -> dict[str, str]:
     """Cut a JSON object into its values as they are written, since parsing changes numbers."""
     raw, pieces, at = raw.lstrip(), [], 1
     while raw[:1] == "{" and raw[start := _BETWEEN.match(raw, at).end()] != "}":  # type: ignore[union-attr]

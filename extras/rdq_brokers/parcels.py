@@ -14,7 +14,7 @@ from uuid import UUID, uuid4, uuid5
 
 import orjson
 
-from rdq_brokers import decoding, formats, handwritten, originals
+from rdq_brokers import aws, decoding, formats, handwritten, originals
 from rdq_brokers.adapter import Source, Unroutable
 from rdq_brokers.letters import MARKER, Absent, Failure, LeftOut, Letter, Message, Outgoing
 from rdq_brokers.originals import Copy
@@ -86,6 +86,7 @@ def packed(
 def opened(source: Source, letter: Letter) -> Opened:
     headers = dict(letter.message.headers) if letter.readable is None else letter.readable
     failure, message = formats.read(source.broker, letter, headers)
+    letter = aws.read(source, letter, headers, failure, message)
     guessed = _pass_over_delay_queue(source, failure, letter, headers)
     rest: dict[str, str] = {}
     if source.fields or formats.may_be_handwritten(failure, headers):

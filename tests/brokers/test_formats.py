@@ -192,6 +192,18 @@ CASES = {
         {"RequestID": "e4b46cbf", "ErrorCode": "200", "ErrorMessage": "Task timed out"},
         Failure("Lambda 200", "Task timed out"),
     ),
+    "EventBridge": (
+        "sqs",
+        {
+            "RULE_ARN": "arn:aws:events:us-east-1:123456789012:rule/paid",
+            "TARGET_ARN": "arn:aws:sqs:us-east-1:123456789012:orders",
+            "ERROR_CODE": "THROTTLING",
+            "ERROR_MESSAGE": "Rate exceeded",
+            "EXHAUSTED_RETRY_CONDITION": "MaximumRetryAttempts",
+            "RETRY_ATTEMPTS": "185",
+        },
+        Failure("THROTTLING", "Rate exceeded"),
+    ),
 }
 
 
@@ -249,6 +261,25 @@ def test_a_death_is_believed_unless_a_framework_has_failed_after_it(
 ):
     headers = CASES[writer][1] | {"x-death": [newest, death("orders", "rejected")]}
     assert formats.ends_with_death(headers, key, "billing".__eq__) is is_believed
+
+
+@pytest.mark.parametrize(
+    ("deaths", "minutes"),
+    [
+        ([("expired", 1, 10), ("rejected", 1, 0)], 10),
+        ([("expired", 4, 10), ("rejected", 4, 0)], 40),
+        ([("rejected", 4, 0), ("expired", 3, 10)], 30),
+        ([("expired", 2, 30), ("rejected", 2, 20), ("maxlen", 1, 0)], 40),
+        ([("delivery_limit", 1, 55), ("expired", 4, 10), ("rejected", 4, 0)], 55),
+    ],
+)
+def test_a_message_that_has_circled_has_failed_in_its_last_round(deaths, minutes):
+    entries = [
+        death("billing", reason) | {"count": count, "time": NOON.replace(minute=first)}
+        for reason, count, first in deaths
+    ]
+    failure, _ = read("rabbitmq", {"x-death": entries})
+    assert failure.time == NOON.replace(minute=minutes).timestamp()
 
 
 def test_a_share_group_is_believed_unless_a_framework_has_written_after_it():
