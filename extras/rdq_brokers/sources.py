@@ -120,6 +120,8 @@ def _source(
     ):
         advice = "name the queue or topic that the consumer reads"
         problems.append(_Problem(f"names the source itself; {advice}", "return_to"))
+    if not problems and broker == "sqs":
+        problems += _addresses(values["from"], values["return_to"])
     if problems:
         return None
     return Source(
@@ -131,6 +133,13 @@ def _source(
         # All the rest, so that a key of _KEYS without a field in Source is an error.
         **values,
     )
+
+
+def _addresses(from_: str, return_to: Mapping[str, str]) -> list[_Problem]:
+    """Refuse a URL or an ARN. Cut to its name, it could mean a queue of another account."""
+    advice = "expected the name of a queue, which is the last part of its URL or ARN"
+    given = {"from": [from_], "return_to": [*return_to, *return_to.values()]}
+    return [_Problem(advice, key) for key in given if re.search("[:/]", "".join(given[key]))]
 
 
 def _dotted(table: Mapping[str, Any]) -> dict[str, Any]:

@@ -157,3 +157,18 @@ def test_credentials_are_removed_from_errors(url, error, expected):
     source = Source("q", "rabbitmq", url, "dlq", client={"token": "t0ken's\""})
     assert credentials.described(source, ValueError(error)) == expected
     assert credentials.address(source) in ("amqp://host", "host")
+
+
+@pytest.mark.parametrize("queue", ["http://127.0.0.1:9/1/work", "arn:aws:sqs:us-east-1:1:work"])
+@pytest.mark.parametrize(
+    "lines",
+    [
+        'from = "QUEUE"',
+        'from = "dlq"\nreturn_to = ["QUEUE"]',
+        'from = "dlq"\nreturn_to = { work = "QUEUE" }',
+        'from = "dlq"\nreturn_to = { "QUEUE" = "work" }',
+    ],
+)
+def test_who_gives_the_url_or_arn_of_a_queue_is_asked_for_its_name(read, lines, queue):
+    with pytest.raises(ConfigurationError, match="expected the name of a queue"):
+        read('[sources.q]\nbroker = "sqs"\n' + lines.replace("QUEUE", queue))

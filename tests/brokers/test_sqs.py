@@ -503,3 +503,25 @@ def test_a_message_that_may_expire_while_it_is_held_is_not_read(driver, adapter)
     assert broker.locate(driver.destination, unread) == [(True, True), (False, True), (True, False)]
     driver.sqs.delete_message(QueueUrl=driver.url, ReceiptHandle=held["ReceiptHandle"])
     assert broker.locate(driver.destination, unread)[1] == (True, True)
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        "https://sqs.eu-west-1.amazonaws.com",
+        "https://sqs.eu-west-1.api.aws",
+        "https://sqs-fips.us-gov-west-1.api.aws",
+        "https://sqs.cn-north-1.api.amazonwebservices.com.cn",
+        "https://sqs.eusc-de-east-1.api.amazonwebservices.eu",
+        "https://sqs.us-iso-east-1.c2s.ic.gov",
+        "https://queue.amazonaws.com",
+    ],
+)
+def test_an_empty_queue_at_aws_says_nothing_of_a_young_message(driver, adapter, monkeypatch, url):
+    broker = adapter()
+    # So that no request is made.
+    attributes = broker._attributes(driver.destination)
+    monkeypatch.setattr(broker, "_attributes", lambda _: attributes)
+    monkeypatch.setattr(broker._sqs.meta, "_endpoint_url", url)
+    unread = [Unread({}, 59), Unread({}, 60)]
+    assert broker.locate(driver.destination, unread) == [(False, True), (True, True)]

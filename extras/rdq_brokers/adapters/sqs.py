@@ -48,6 +48,10 @@ TEXT = re.compile("[\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]+")
 
 SHORTEST_VISIBILITY = 3  # seconds; it must outlast the pause between two calls of `keep_alive`
 REGION = re.compile(r"\bsqs(?:-fips)?\.([a-z]+(?:-[a-z]+)+-\d+)\.")
+# Dual-stack endpoints and other partitions have domains of their own, but all name their region.
+AT_AWS = re.compile(rf"{REGION.pattern}|amazonaws\.")
+# The counts of AWS may miss a message for so long, or more; its imitations are exact.
+BLIND_SECONDS = 60
 # Codes that say nothing about the message or its queue: throttling, and our credentials.
 PASSING = re.compile("Throttl|OverLimit|Expired|Token|Signature|InvalidSecurity|UnrecognizedClient")
 
@@ -222,8 +226,7 @@ class Broker:
         (waiting, held), retention = _counts(queue), int(queue["MessageRetentionPeriod"]) - TIMEOUT
         # A message that is held may expire before it has failed often enough to come back.
         oldest = retention - self._source.window if held else retention
-        # The counts of AWS may miss a message for a minute or more; its imitations are exact.
-        blind = 60 if "amazonaws." in self._sqs.meta.endpoint_url else 0
+        blind = BLIND_SECONDS if AT_AWS.search(self._sqs.meta.endpoint_url) else 0
         # Past the retention it is gone, and a busy queue does not say whether it was read.
         return [
             Sighting(
