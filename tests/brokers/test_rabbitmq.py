@@ -99,6 +99,18 @@ def test_the_key_is_the_consumers_after_a_delay_queue_that_has_replaced_it(drive
     assert (letter.message.key, failure.origin) == (KEY, driver.destination)
 
 
+def test_a_repeated_death_has_the_time_of_the_first_and_its_letter_a_later_one(driver, adapter):
+    back = {"x-dead-letter-exchange": driver.exchange, "x-message-ttl": 1000}
+    driver.declare(f"{driver.destination}.wait", back, driver.dlx)
+    driver.publish(encoded())
+    for _ in range(2):
+        driver.take(fails=True)
+    first, second = opened(adapter(), 2)
+    [rejected, expired] = second.headers["x-death"]
+    assert (rejected["count"], rejected["time"]) == (2, first.headers["x-death"][0]["time"])
+    assert second.failure.time == expired["time"].timestamp() > first.failure.time
+
+
 INHERITED = [
     {"x-original-queue": "orders", "error_type": "Declined"},
     {"x-original-topic": "orders", "x-exception-message": "closed"},
@@ -239,6 +251,27 @@ def test_a_queue_that_is_named_after_an_origin_has_only_delayed_unless_it_has_a_
     if has_consumer:
         driver.call("basic_consume", pen, lambda *_: None)
     assert received(adapter())[0].was_delayed == was_delayed
+
+
+def test_the_check_names_a_queue_whose_consumers_the_user_may_not_count(
+    driver, adapter, monkeypatch
+):
+    by_name = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": driver.dlq}
+    pen = driver.declare(f"{driver.destination}.pen", by_name)
+    driver.publish(encoded(expiration="0"), exchange="", key=pen)
+    broker = adapter(no_delivery_limit=True)
+    ask = broker._ask
+
+    def refusing(method, queue, **options):
+        """Answer as RabbitMQ does from 4.2.6 on."""
+        if queue == pen:
+            raise ChannelClosedByBroker(403, "ACCESS_REFUSED")
+        return ask(method, queue, **options)
+
+    monkeypatch.setattr(broker, "_ask", refusing)
+    assert not received(broker)[0].was_delayed
+    [finding] = broker.check()
+    assert (f"letters have expired in {pen}" in finding.text, finding.is_fatal) == (True, False)
 
 
 def test_binary_data_that_was_read_as_text_is_not_sent(driver, adapter):

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
 from pika.exceptions import ChannelClosedByBroker
+from pika.spec import ACCESS_REFUSED
 
 from rdq_brokers.adapter import (
     BATCH_BYTES,
@@ -65,11 +66,20 @@ class Broker:
         self._dangers: list[Finding] | None = None
         self._is_classic: dict[str, bool] = {}
         self._consumers: dict[str, int | None] = {}
+        self._forbidden: str | None = None  # a queue whose consumers the user may not count
         self._at_risk = 0  # the last delivery that has been delivered many times
 
     def check(self) -> list[Finding]:
         findings = []
         self._consumers.clear()
+        if (hidden := self._forbidden) and self._consumers_of(hidden) is None:
+            words = (
+                f"from: letters have expired in {hidden}, and rdq cannot tell whether that only"
+                " delays them: give the user the permission write on it"
+            )
+            findings.append(Finding(words))
+        else:
+            self._forbidden = None
         for queue in dict.fromkeys([self._source.from_, *self._source.destinations]):
             try:
                 self._ask("queue_declare", queue, passive=True)
@@ -326,6 +336,8 @@ class Broker:
             except ChannelClosedByBroker as error:  # one for each delay is often short-lived
                 is_deleted = error.reply_code == 404 and not is_unavailable(error)
                 self._consumers[queue] = 0 if is_deleted else None
+                if error.reply_code == ACCESS_REFUSED:
+                    self._forbidden = self._forbidden or queue
         return self._consumers.get(queue)
 
 
