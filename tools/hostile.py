@@ -20,7 +20,6 @@ SETTINGS: Final = {
     "datestyle": "SQL, DMY",
     "default_toast_compression": "pglz",
     "default_transaction_isolation": "serializable",
-    "escape_string_warning": "off",
     "extra_float_digits": "-15",
     "idle_in_transaction_session_timeout": "20s",
     "intervalstyle": "sql_standard",
@@ -29,11 +28,11 @@ SETTINGS: Final = {
     "plpgsql.variable_conflict": "use_variable",
     "row_security": "off",
     "search_path": "public",
-    "standard_conforming_strings": "off",
     "statement_timeout": "2min",
     "timezone": "America/St_Johns",
     "transform_null_equals": "on",
 }
+_UP_TO_18: Final = {"escape_string_warning": "off", "standard_conforming_strings": "off"}
 
 # By the provider that has them: letters whose upper and lower case are not those of English.
 _TURKISH: Final = "locale 'C' locale_provider icu icu_locale 'tr-TR'"
@@ -68,8 +67,14 @@ def create(server: psycopg.Connection[Any], server_dsn: str, name: str) -> str:
     return dsn
 
 
+def has_escaping_strings(server: psycopg.Connection[Any]) -> bool:
+    """Whether standard_conforming_strings can be off, which PostgreSQL 19 refuses."""
+    return server.info.server_version < 190000
+
+
 def configure(server: psycopg.Connection[Any], name: str) -> None:
     """Give every new session in a database these settings."""
-    for setting, value in SETTINGS.items():
+    settings = SETTINGS | (_UP_TO_18 if has_escaping_strings(server) else {})
+    for setting, value in settings.items():
         parts = sql.Identifier(name), sql.Identifier(*setting.split(".")), value
         server.execute(sql.SQL("alter database {} set {} = {}").format(*parts))

@@ -1,8 +1,8 @@
 -- Doctor, multixacts: warns before PostgreSQL runs out of room for shared row locks.
 --
 -- Submits with one dedupe key that join the same task at the same time share a lock on its row. For each new sharer,
--- PostgreSQL stores the list of all sharers again, as a multixact. It has room for 2^32 such list members, which are
--- freed only when a vacuum has frozen every table of the server.
+-- PostgreSQL stores the list of all sharers again, as a multixact. Up to version 18 it has room for 2^32 such list
+-- members, which are freed only when a vacuum has frozen every table of the server. Later versions have no such limit.
 
 -- Warns when a quarter of the space for multixact members is used. At half, autovacuum begins to freeze aggressively.
 create or replace function rdq._doctor_multixacts(members numeric)
@@ -15,7 +15,7 @@ as $$
       || 'overlapping submits of one dedupe key make them, as foreign keys do, and fail once there is no room',
     format('alter system set autovacuum_multixact_freeze_max_age = %s;  -- then restart; autovacuum will free them sooner',
       (select greatest(max(mxid_age(d.datminmxid)) / 4, 1000000) from pg_database d))
-  where members > 2 ^ 30
+  where members > 2 ^ 30 and current_setting('server_version_num')::integer < 190000
 $$;
 
 -- Estimates how many members the multixacts of the server have.

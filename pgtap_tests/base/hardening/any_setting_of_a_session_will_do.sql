@@ -11,6 +11,9 @@ insert into sample values
   ('search_path', ''), ('search_path', 'rdq_test_shadow, pg_temp, rdq, pg_catalog'), ('enable_indexscan', 'off'),
   ('default_transaction_isolation', 'serializable'), ('lock_timeout', '100ms'), ('row_security', 'off'),
   ('client_encoding', 'LATIN1'), ('plan_cache_mode', 'force_generic_plan'), ('plan_cache_mode', 'force_custom_plan');
+-- From PostgreSQL 19 on, it is always on.
+delete from sample
+where name = 'standard_conforming_strings' and current_setting('server_version_num')::integer >= 190000;
 
 select plan(count(*)::integer) from sample;
 

@@ -23,6 +23,7 @@ from tests.runner.schema.ways import (
     with_yoyos_command,
 )
 from tests.support.waiting import wait_until
+from tools import hostile
 from tools.template import TEMPLATE
 
 
@@ -55,7 +56,8 @@ def test_what_the_files_mean_does_not_depend_on_a_setting(
     name = conninfo_to_dict(odd)["dbname"]
     with psycopg.connect(odd, autocommit=True) as database:
         setting = f"alter database {name} {{}} standard_conforming_strings {{}}"
-        database.execute(setting.format("set", "= off").encode())
+        if hostile.has_escaping_strings(database):
+            database.execute(setting.format("set", "= off").encode())
     # An encoding in which most of what is not ASCII in our files is no character.
     monkeypatch.setenv("PGCLIENTENCODING", "EUC_JP")
     install(odd)
