@@ -27,13 +27,15 @@ func hangUp(conn *pgx.Conn) {
 	own, config := conn.PgConn(), &conn.Config().Config
 	var requests sync.WaitGroup
 	requests.Go(func() { own.CancelRequest(ctx) })
-	// pgx dials the address that the socket reports. With a tunnel or a proxy, that is not the
-	// address which was dialed. A server ignores a cancel whose key it does not know.
-	_, isEncrypted := own.Conn().(*tls.Conn)
-	dialed, reported := addresses(ctx, config, isEncrypted), own.Conn().RemoteAddr()
-	if _, isDirect := dialed[address{reported.Network(), reported.String()}]; !isDirect {
-		for server, encryption := range dialed {
-			requests.Go(func() { sendCancel(ctx, own, config, server, encryption) })
+	// Except after Connect2, pgx dials the address that the socket reports. With a tunnel or a proxy,
+	// that is not the address which was dialed. A server ignores a cancel whose key it does not know.
+	if conn.Config().Connect2Options == nil {
+		_, isEncrypted := own.Conn().(*tls.Conn)
+		dialed, reported := addresses(ctx, config, isEncrypted), own.Conn().RemoteAddr()
+		if _, isDirect := dialed[address{reported.Network(), reported.String()}]; !isDirect {
+			for server, encryption := range dialed {
+				requests.Go(func() { sendCancel(ctx, own, config, server, encryption) })
+			}
 		}
 	}
 	requests.Wait()

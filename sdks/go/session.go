@@ -47,29 +47,14 @@ func (s *session) connect(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	config := s.pool.Config()
-	if config.BeforeConnect != nil {
-		if err := config.BeforeConnect(ctx, config.ConnConfig); err != nil {
-			return err
-		}
-	}
-	config.ConnConfig.OnNotification = nil
-	config.ConnConfig.DescriptionCacheCapacity = 32
 	s.inDoubt = false
-	onNotice := config.ConnConfig.OnNotice
-	config.ConnConfig.OnNotice = func(conn *pgconn.PgConn, notice *pgconn.Notice) {
+	s.conn, err = connectLike(ctx, config, func(notice *pgconn.Notice) {
 		s.inDoubt = s.inDoubt || notice.Routine == "SyncRepWaitForLSN"
 		if s.onNotice != nil {
 			s.onNotice(notice)
 		}
-		if onNotice != nil {
-			onNotice(conn, notice)
-		}
-	}
-	if config.ConnConfig.ConnectTimeout == 0 {
-		// It counts for each host. Without it, a frozen first host would use up the time of all.
-		config.ConnConfig.ConnectTimeout = patience / 3
-	}
-	if s.conn, err = pgx.ConnectConfig(ctx, config.ConnConfig); err != nil {
+	})
+	if err != nil {
 		return err
 	}
 	if config.AfterConnect != nil {

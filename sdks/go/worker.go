@@ -76,10 +76,6 @@ func NewWorker(pool *pgxpool.Pool, config *WorkerConfig) (*Worker, error) {
 	if pool == nil || config == nil || len(config.Queues) == 0 || config.Handlers == nil || len(config.Handlers.byKind) == 0 {
 		return nil, invalid("a worker needs a pool, a queue and a handler")
 	}
-	// Only such a pool has no dialer. The field that marks it is outside pgx's promise of compatibility.
-	if pool.Config().ConnConfig.DialFunc == nil {
-		return nil, invalid("a worker cannot copy the configuration of pgxpool.New2: use pgxpool.New or NewWithConfig")
-	}
 	c := *config
 	if c.Concurrency < 0 || c.Concurrency > mostConcurrency {
 		return nil, invalid("Concurrency is %d, and not from 1 to %d", c.Concurrency, mostConcurrency)

@@ -324,18 +324,6 @@ func TestAWrongConfigurationIsRefusedAtTheStart(t *testing.T) {
 	equal(t, errors.Is(b.worker(rdq.WorkerConfig{Name: strings.Repeat("x", 9999)}).Run(b.ctx), rdq.ErrInvalidArgument), true)
 }
 
-func TestAPoolOfNew2SubmitsButIsRefusedForAWorker(t *testing.T) {
-	b := newBed(t)
-	pool := must(pgxpool.New2(b.ctx, "", pgxpool.Options{}))
-	defer pool.Close()
-	submitted := must(rdq.NewClient(pool, &rdq.Config{Queue: b.queue}).Submit(b.ctx, Charge{}, nil))
-	b.await(submitted.ID, rdq.StatusPending)
-	rdq.Handle(b.handlers, succeed)
-	_, err := rdq.NewWorker(pool, &rdq.WorkerConfig{Queues: []string{b.queue}, Handlers: b.handlers})
-	equal(t, errors.Is(err, rdq.ErrInvalidArgument), true)
-	contains(t, err.Error(), "use pgxpool.New")
-}
-
 func TestAShutdownReleasesTasksTogether(t *testing.T) {
 	b := newBed(t)
 	rdq.Handle(b.handlers, func(context.Context, charging) error { <-b.ctx.Done(); return nil })
