@@ -5,6 +5,7 @@ import re
 from contextlib import ExitStack
 from dataclasses import replace
 from datetime import timedelta
+from pathlib import Path
 from typing import Any, Final, Self, Unpack
 from uuid import UUID, uuid4
 
@@ -98,6 +99,20 @@ class Sandbox:
     def create_queue(self, queue: str, **settings: object) -> None:
         """Create a queue or change its settings, such as ``backoff_base="10 seconds"``."""
         self.connection.execute(statements.CREATE_QUEUE, [queue, Jsonb(settings)])
+
+    def apply(self, path: str | Path = "rdq.toml") -> None:
+        """Apply the queues, lanes and endpoints of a file, as ``rdq-runner apply`` does.
+
+        Its ``dsn`` and ``access`` are left out, because they name production's database and roles.
+
+        :raises ValueError: the file cannot be read, or has a wrong key or value.
+        """
+        from rdq_admin.cli.configuration import changes, config_file
+
+        try:
+            changes.apply(self.connection, replace(config_file.load(Path(path)), access={}))
+        except config_file.ConfigurationError as error:
+            raise ValueError(str(error)) from None
 
     def submit(
         self, queue: str, handler: str, payload: Payload, **options: Unpack[TaskOptions]

@@ -175,3 +175,20 @@ def test_time_moves_as_in_the_tests_of_the_schema(rdq: Sandbox, db: Connection) 
     assert rows() == before
     with pytest.raises(psycopg.Error, match="audit"):
         db.execute("update rdq.audit set reason = 'forged'")
+
+
+def test_a_file_gives_its_settings_but_not_its_database_or_roles(rdq, tmp_path):
+    (file := tmp_path / "rdq.toml").write_text(
+        'dsn = "host=/production"\n[access.nobody]\nworker = ["*"]\n'
+        "[queues.live.handlers.busy]\nmax_attempts = 1\n"
+    )
+    rdq.apply(file)
+    rdq.submit("live", "parse", {})
+    assert rdq.run_one(handlers, "live").status == "PENDING"
+    limits = (
+        "select handler, value from rdq.handler_policies('live') where setting = 'max_attempts'"
+    )
+    assert rdq.connection.execute(limits).fetchall() == [("busy", 1)]
+    file.write_text("[queues.live]\nmax_atempts = 1")
+    with pytest.raises(ValueError, match="did you mean max_attempts"):
+        rdq.apply(file)
