@@ -26,6 +26,7 @@ _KEYS: Final = ("dsn", "runner", "queues", "lanes", "endpoints", "access", "sour
 _SIMILARITY: Final = 0.5
 _MOST_BYTES: Final = 16 * 2**20
 _MOST_LEVELS: Final = 32
+QUOTES: Final = "a name with a dot must be in quotes"
 
 
 class ConfigurationError(Exception):
@@ -105,7 +106,7 @@ def unknown_key(name: str, known: Iterable[str], *, is_table: bool = False) -> s
     # People often write a hyphen instead of an underscore.
     similar = get_close_matches(name.lower().replace("-", "_"), names, n=1, cutoff=_SIMILARITY)
     advice = f"did you mean {similar[0]}?" if similar else f"the known keys are {', '.join(names)}"
-    quoted = "; a name with a dot must be in quotes" if is_table else ""
+    quoted = f"; {QUOTES}" if is_table else ""
     return f"there is no such key: {advice}{quoted}"
 
 
@@ -173,14 +174,27 @@ def _table_problems(
     if depth == 0:
         is_texts = isinstance(value, list) and all(isinstance(item, str) for item in value)
         if keys[0] == "access" and not is_texts:
-            yield keys, 'expected a list of queues, such as ["payments", "mail.*"]; ["*"] is all'
+            quoted = f"; {QUOTES}" if isinstance(value, dict) else ""
+            example = '["payments", "mail.*"]; ["*"] is all'
+            yield keys, f"expected a list of queues, such as {example}{quoted}"
         elif not _is_json_value(value):
             yield keys, "no setting accepts dates, times, or numbers that are not finite"
+        elif (keys[0], keys[-1]) == ("queues", "handlers") and isinstance(value, dict):
+            for name in _dotted_names(value):
+                if len(name) > 1:
+                    yield (*keys, *name), f"{QUOTES}: [{key_path((*keys, '.'.join(name)))}]"
     elif not isinstance(value, dict):
         yield keys, "expected a table"
     else:
         for key, content in value.items():
             yield from _table_problems((*keys, key), content, depth - 1)
+
+
+def _dotted_names(tables: Mapping[str, object]) -> Iterable[tuple[str, ...]]:
+    """Return the keys that lead to each innermost table. No value of a policy is a table."""
+    for key, table in tables.items():
+        if isinstance(table, dict):
+            yield from [(key, *rest) for rest in _dotted_names(table)] or [(key,)]
 
 
 def _is_json_value(value: object) -> bool:

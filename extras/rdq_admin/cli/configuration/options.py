@@ -16,6 +16,7 @@ from click.core import ParameterSource
 
 from rdq_admin.cli.caller import Caller, is_inherited_by_test
 from rdq_admin.cli.configuration.config_file import (
+    QUOTES,
     Configuration,
     ConfigurationError,
     Value,
@@ -193,6 +194,8 @@ def _as_arguments(option: click.Parameter, value: Value) -> str | list[str]:
     """Write a value of the file as the flag would take it on the command line."""
     match value:
         case dict() if option.name == "queues":
+            if any(isinstance(bound, dict) for bound in value.values()):
+                raise click.BadParameter(f"expected a number for each queue; {QUOTES}")
             return [f"{queue}={_as_argument(bound)}" for queue, bound in value.items()]
         case list() if getattr(option, "multiple", False):
             return [_as_argument(item) for item in value]
