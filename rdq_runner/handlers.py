@@ -2,7 +2,7 @@
 
 import importlib
 import inspect
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
@@ -89,6 +89,7 @@ class Handlers(Mapping[str, Handler]):
         self._hooks: tuple[Hook, ...] = ()
         self._inner_hooks: tuple[Hook, ...] = ()
         self._after: tuple[AfterHook, ...] = ()
+        self._further_queues: set[str] = set()
 
     @overload
     def handler[F: Callable[[Task], object]](
@@ -496,6 +497,30 @@ def add_first_hook(handlers: Handlers, hook: Hook) -> None:
 def after_hooks(handlers: Handlers) -> tuple[AfterHook, ...]:
     """Return the hooks of `Handlers.after`."""
     return handlers._after
+
+
+def class_errors_like(handlers: Handlers, name: str, other: Callable[[Task], Registration]) -> None:
+    """Let a function choose, for each task of a handler, whose options class its errors."""
+    handlers._registrations[name] = replace(handlers.registration(name), classed_like=other)
+
+
+def add_queues(handlers: Handlers, queues: Iterable[str]) -> None:
+    """Name further queues through which a framework may send tasks to these handlers."""
+    handlers._further_queues.update(queues)
+
+
+def named_queues(handlers: Handlers) -> list[str]:
+    """Return the queues that the handlers name.
+
+    :raises ValueError: there is no handler, or one names no queue, so its tasks might never run.
+    """
+    queues = {each.queue for each in handlers.registrations() if each.queue}
+    for each in handlers.registrations():
+        if not each.queue:
+            raise ValueError(f"handler {each.name!r} names no queue")
+    if not queues:
+        raise ValueError("there is no handler that names a queue")
+    return sorted(queues | handlers._further_queues)
 
 
 def load(source: str) -> Handlers:

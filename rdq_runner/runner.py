@@ -70,6 +70,7 @@ from contextlib import suppress
 from datetime import timedelta
 from enum import Enum, auto
 from queue import Empty, SimpleQueue
+from types import EllipsisType
 from typing import Final, Self
 
 from prometheus_client import CollectorRegistry
@@ -84,7 +85,7 @@ from rdq_runner.database.session_loop import Loop, Wakeup
 from rdq_runner.database.sessions import Database, Session
 from rdq_runner.execution import signals
 from rdq_runner.execution.functions import FunctionExecutor
-from rdq_runner.handlers import Handlers, after_hooks, apply_integrations
+from rdq_runner.handlers import Handlers, after_hooks, apply_integrations, named_queues
 from rdq_runner.monitoring.health import Health
 from rdq_runner.monitoring.monitor import Monitor
 from rdq_runner.monitoring.registry import Entry
@@ -159,10 +160,10 @@ class Runner:
     :param dsn: a libpq connection string or URI. libpq's environment variables, such as ``PGHOST``,
         supply what it does not contain. It may be a function that returns one: the runner calls it
         before each connect, from any of its threads, so that a password can expire.
-    :param queues: the names of the queues to work on. A mapping also sets how many tasks of a queue
-        may run at once, where None sets no limit. None instead of queues means all queues that the
-        database role may work on. A queue that is dropped or forbidden after the start is left out
-        until it is back.
+    :param queues: the names of the queues to work on; by default those that the handlers name, and
+        then each must name one. A mapping also sets how many tasks of a queue may run at once,
+        where None sets no limit. None instead of queues means all queues that the database role may
+        work on. A queue that is dropped or forbidden after the start is left out until it is back.
     :param handlers: the functions that run the tasks.
     :param concurrency: how many tasks may run at once in total, up to 10,000.
     :param name: the runner's name in the history of each task; by default the host name and the
@@ -200,8 +201,9 @@ class Runner:
     :param tuning: internal times and limits, for tests. They can change in any release.
     :raises HandlersError: a handler with ``isolation="process"`` cannot be imported by a child
         process, or gevent or eventlet has patched the threads in a way that would hang the runner.
-    :raises ValueError: an argument or a `HandlerPolicy` has an impossible value, a file of a client
-        certificate cannot be used, or another runner uses the registry.
+    :raises ValueError: an argument or a `HandlerPolicy` has an impossible value, neither `queues`
+        nor a handler names its queue, a file of a client certificate cannot be used, or another
+        runner uses the registry.
     :raises psycopg.ProgrammingError: `dsn` is not a valid connection string.
     """
 
@@ -209,7 +211,7 @@ class Runner:
         self,
         dsn: str | Callable[[], str] = "",
         *,
-        queues: Sequence[str] | Mapping[str, int | None] | None,
+        queues: Sequence[str] | Mapping[str, int | None] | EllipsisType | None = ...,
         handlers: Handlers,
         concurrency: int = 8,
         name: str | None = None,
@@ -233,6 +235,13 @@ class Runner:
     ) -> None:
         if not 1 <= concurrency <= MOST_CONCURRENCY:
             raise ValueError(f"concurrency is {concurrency}: give 1 to {MOST_CONCURRENCY}")
+        if isinstance(queues, EllipsisType):
+            try:
+                queues = named_queues(handlers)
+            except ValueError as error:
+                raise ValueError(
+                    f"{error}: give each handler a queue=, or the runner queues="
+                ) from None
         egress = Egress.parse(client_certificates, egress_proxy, bypass_proxy)
         self.name = storable.text(name or f"{socket.gethostname()}:{os.getpid()}", _NAME_BYTES)
         """The runner's name in the history."""

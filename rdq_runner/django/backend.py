@@ -15,15 +15,23 @@ from rdq_runner.django.declarations import (
     UNNAMED,
     declared,
     handler_name,
+    note,
     parameters_of,
 )
-from rdq_runner.django.framework import BaseTaskBackend, framework, loaded, new_result, update
+from rdq_runner.django.framework import (
+    BaseTaskBackend,
+    framework,
+    invalid_task,
+    loaded,
+    new_result,
+    update,
+)
 from rdq_runner.producers.submit import submit, submit_many
 from rdq_runner.tasks.handler_policies import POLICY_KEYS
 
-HANDLER_OPTIONS: Final = ("errors", "http_errors", *POLICY_KEYS)
-"""The options of a backend that the handler of each of its tasks gets."""
-_OPTIONS: Final = ("database", "results", *HANDLER_OPTIONS)
+ERROR_OPTIONS: Final = ("errors", "http_errors")
+"""The options of a backend that class the errors of the tasks that it has enqueued."""
+_OPTIONS: Final = ("database", "results", *ERROR_OPTIONS, *POLICY_KEYS)
 
 
 class Backend(BaseTaskBackend):  # type: ignore[misc]
@@ -31,7 +39,11 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
 
     - **Options.** ``OPTIONS`` may have ``database``, the alias on which tasks are enqueued,
       ``results``, and ``errors``, ``http_errors`` and those of `HandlerPolicy` as for
-      `Handlers.handler`. A task has those of the backend for which it is declared.
+      `Handlers.handler`. A task has the policy of the backend for which it is declared, or else of
+      rdq's first. After ``using(backend=…)``, an enqueue is refused if that backend has another
+      policy. The other options are those of the backend that enqueues.
+    - **Queues.** Without ``--queue``, a runner serves the ``QUEUES`` of rdq's backends, and the
+      queues that the tasks name.
     - **Names.** A task's handler is its dotted path. If that has capitals or is otherwise no name
       of a handler, it is simplified and gets a hash. The payload has the given arguments by name.
       If they fit only another decorator of the function, it has ``args`` and ``kwargs``.
@@ -76,19 +88,21 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             raise ImproperlyConfigured(
                 f"TASKS[{alias!r}] has no option {name!r}; there are {', '.join(_OPTIONS)}"
             )
+        self._policy = {name: self.options.get(name) for name in POLICY_KEYS}
 
     def validate_task(self, task: Any) -> None:
         """Refuse what Django's base class refuses, and note the task for the runner."""
         if isinstance(task.run_after, timedelta):  # in Django's manual, but its check fails on it
             task = replace(task, run_after=None)
         super().validate_task(task)
-        name = handler_name(task)
-        if name not in declared or declared[name].func is not task.func:  # not a copy by `using`
-            declared[name] = task
+        note(task)
 
     def enqueue(self, task: Any, args: Any, kwargs: Any) -> Any:
         """Submit a task in the caller's transaction, and return its ``TaskResult``."""
         self.validate_task(task)
+        original = declared[handler_name(task)]
+        owner = self if original.backend == self.alias else owner_of(original) or self
+        self._refuse_other_policy(task, owner)
         kind = results.StoredResult if self._keeps_results else framework.TaskResult
         result = new_result(task, self.alias, args, kwargs, kind)
         args, kwargs = result.args, result.kwargs
@@ -105,8 +119,8 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             run_at = timezone.make_aware(run_at, timezone.get_default_timezone())
         now = results.now() if self._keeps_results else timezone.now()
         headers = {POSITIONAL: positional}
-        # A runner must also know if ``using`` has led a task away from a backend with results.
-        if self._keeps_results or _any_has_results():
+        # A runner must also know if ``using`` has led a task away from its backend.
+        if self._keeps_results or owner is not self or _any_has_results():
             headers |= results.headers(self.alias, run_at, enqueued_at=now)
         task_id = submit(
             connections[self._database],
@@ -120,6 +134,15 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         for signals in loaded("signals"):
             signals.task_enqueued.send(type(self), task_result=result)
         return result
+
+    def _refuse_other_policy(self, task: Any, owner: "Backend") -> None:
+        """Refuse a task of a backend with another policy: it is one handler, with one policy."""
+        if differing := [name for name in POLICY_KEYS if self._policy[name] != owner._policy[name]]:
+            raise invalid_task(
+                f"{task.module_path} has the retry policy of the backend {owner.alias!r}, and"
+                f" {self.alias!r} differs in {', '.join(differing)}. Declare a second function with"
+                f" @task(backend={self.alias!r}), and let it call this task"
+            )
 
     def get_result(self, result_id: str) -> Any:
         """Read a task's ``TaskResult``, on the connection that enqueues. It needs ``results``."""
@@ -155,6 +178,14 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
                 hint = f"rdq needs PostgreSQL. After migrate, create the queue with: {command}"
                 warnings.append(checks.Warning(text, hint=hint, id="rdq.W001"))
         return warnings
+
+
+def owner_of(task: Any) -> Backend | None:
+    """Return the backend whose options a declared task has: its own, or else rdq's first."""
+    backends = framework.task_backends
+    if task.backend in backends and isinstance(own := backends[task.backend], Backend):
+        return own
+    return next(iter(_configured()), None)
 
 
 def databases_in_use() -> set[str]:

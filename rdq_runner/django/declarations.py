@@ -22,7 +22,7 @@ UNNAMED: Final = signature_of(lambda *args, **kwargs: None)
 """The signature of a call to which another decorator adds arguments, or from which it takes any."""
 
 declared: Final[dict[str, Any]] = {}
-"""The tasks that were declared for a `Backend`, by the names of their handlers."""
+"""The tasks that a `Backend` has seen, as they were declared, by the names of their handlers."""
 
 
 def discover() -> dict[str, Any]:
@@ -33,13 +33,26 @@ def discover() -> dict[str, Any]:
     # A task that is declared for another backend can come through ``using(backend=…)``.
     kinds = tuple(base.Task for base in loaded("base"))
     others = {
-        handler_name(value): value
+        handler_name(value): _original(value)
         for module in [*sys.modules.values()]
         if type(module) is ModuleType
         for value in [*vars(module).values()]
         if issubclass(type(value), kinds)  # isinstance would evaluate lazy objects
     }
     return others | declared
+
+
+def note(task: Any) -> None:
+    """Note a task for the runner. For a copy by ``using``, that is the task as it was declared."""
+    name = handler_name(task)
+    if name not in declared or declared[name].func is not task.func:
+        declared[name] = _original(task)
+
+
+def _original(task: Any) -> Any:
+    module, _, attribute = task.module_path.rpartition(".")
+    found = getattr(sys.modules.get(module), attribute, None)
+    return found if hasattr(found, "using") and getattr(found, "func", None) is task.func else task
 
 
 def handler_name(task: Any) -> str:

@@ -28,6 +28,13 @@ def loaded(module: str) -> list[Any]:
     return [found for each in PACKAGES if (found := sys.modules.get(f"{each}.{module}"))]
 
 
+def invalid_task(text: str) -> Exception:
+    """Return the exception of a task that its backend refuses. The backport has another name."""
+    exceptions = import_module(f"{PACKAGES[0]}.exceptions")
+    kind: type[Exception] = getattr(exceptions, "InvalidTask", None) or exceptions.InvalidTaskError
+    return kind(text)
+
+
 def new_result(
     task: Any, alias: str, args: Any, kwargs: Any, kind: Any = framework.TaskResult
 ) -> Any:

@@ -15,13 +15,15 @@ from django.conf import settings
 from django.utils import timezone
 
 from rdq_runner.django import declarations, results
-from rdq_runner.django.backend import HANDLER_OPTIONS, Backend
+from rdq_runner.django.backend import ERROR_OPTIONS, Backend, owner_of
 from rdq_runner.django.databases import ConnectionCleanup
 from rdq_runner.django.framework import PACKAGES, SUCCESSFUL, framework, loaded, new_result, update
 from rdq_runner.django.return_values import keep_return_value
-from rdq_runner.handlers import Handlers, add_first_hook
+from rdq_runner.handlers import Handlers, add_first_hook, add_queues, class_errors_like
 from rdq_runner.tasks.calls import unless_snooze
+from rdq_runner.tasks.names import NAME
 from rdq_runner.tasks.outcomes import type_name
+from rdq_runner.tasks.registration import Registration
 from rdq_runner.tasks.reports import Report
 from rdq_runner.tasks.task import Task
 
@@ -41,19 +43,40 @@ def register_tasks(handlers: Handlers) -> Handlers:
     ours = {each.alias: each for each in framework.task_backends.all() if isinstance(each, Backend)}
     if not ours:
         return handlers
+    classes = {alias: _error_classes(backend) for alias, backend in ours.items()}
     for name, declared in declarations.discover().items():
-        if name not in handlers:
-            owner = ours.get(declared.backend) or next(iter(ours.values()))
-            options = {key: owner.options[key] for key in HANDLER_OPTIONS if key in owner.options}
+        if name not in handlers and (owner := owner_of(declared)):
+            options: dict[str, Any] = {"queue": _queue_of(declared, owner), **owner._policy}
             handler = _Handler(declared, owner, ours)
             is_async = inspect.iscoroutinefunction(declared.func)
             register: Any = handlers.handler(name, **options)
             register(partial(_run_async if is_async else _run, handler))
+            class_errors_like(handlers, name, partial(_of_backend, classes, handler))
+    # ``using(queue_name=…)`` can send a task to each of these.
+    add_queues(handlers, (queue for each in ours.values() for queue in each.queues))
     add_first_hook(handlers, ConnectionCleanup)
     handlers.after(_finish)
     for package in PACKAGES:
         logging.getLogger(package).addFilter(_withhold_message)
     return handlers
+
+
+def _error_classes(backend: Backend) -> Registration:
+    """Return a handler that never runs, and has the options of a backend that class errors."""
+    options = {key: backend.options[key] for key in ERROR_OPTIONS if key in backend.options}
+    (unused := Handlers()).handler("tasks", **options)(lambda _: None)
+    return unused.registration("tasks")
+
+
+def _of_backend(classes: dict[str, Registration], handler: "_Handler", task: Task) -> Registration:
+    return classes[handler.backend(task).alias]
+
+
+def _queue_of(declared: Any, owner: Backend) -> str | None:
+    """Return a task's queue. One of another backend may name a queue that rdq's does not take."""
+    is_taken = not owner.queues or declared.queue_name in owner.queues
+    queue: str = declared.queue_name if is_taken else min(owner.queues)
+    return queue if NAME.fullmatch(queue) else None
 
 
 @dataclass(frozen=True)

@@ -102,7 +102,7 @@ def outcome_of(error: BaseException, handler: Registration, task: Task) -> Outco
         issubclass(type(leaf), Ambiguous) for leaf in leaves(error)
     ):
         return handed_back(short)
-    failure = failure_of(error, handler)
+    failure = failure_of(error, handler.for_errors(task))
     if handler.keeps_error and handler.isolation == "thread":
         failure.error = error
     elif handler.keeps_error:

@@ -6,6 +6,7 @@ from typing import Literal
 
 from rdq_runner.tasks.hooks import Hook
 from rdq_runner.tasks.outcomes import ErrorClass
+from rdq_runner.tasks.task import Task
 
 # The parameters of a handler are checked when it is registered: a task, then its payload if it
 # declares one, then a connection if it is transactional.
@@ -32,3 +33,8 @@ class Registration:
     http_errors: Mapping[int, ErrorClass] | None = None
     keeps_error: bool = False
     policy: Mapping[str, object] = field(default_factory=dict)
+    classed_like: "Callable[[Task], Registration] | None" = None
+
+    def for_errors(self, task: Task) -> "Registration":
+        """Return the handler whose `errors` and `http_errors` apply to a task; usually this one."""
+        return self.classed_like(task) if self.classed_like else self

@@ -91,7 +91,8 @@ begin
   if found_queue.queue is null then
     raise sqlstate 'RD001' using
       message = format('queue %s does not exist', coalesce('"' || left(queue, 60) || '"', 'null')),
-      hint = 'Correct the name, or create the queue with rdq.create_queue. To list the queues: select queue from rdq.queues;';
+      hint = format('Correct the name, or create the queue: select rdq.create_queue(%L);', left(queue, 240))
+        || ' To list the queues: select queue from rdq.queues;';
   end if;
   return found_queue;
 end

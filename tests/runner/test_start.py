@@ -13,7 +13,7 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from rdq_runner import Runner
+from rdq_runner import Handlers, Runner
 from rdq_runner.database.sessions import is_outage
 from tests.support.behaviours import handlers
 from tests.support.commands import ROOT
@@ -32,7 +32,32 @@ def test_a_queue_that_does_not_exist_ends_the_start(database: str, run: Run) -> 
     runner = run()
     assert runner.ended() == 1
     assert 'queue "q" does not exist' in runner.output
-    assert "rdq-runner queue create" in runner.output
+    assert "rdq-runner queue create q" in runner.output
+
+
+def test_without_queues_a_runner_serves_those_that_its_handlers_name(database, db):
+    named = Handlers()
+    with pytest.raises(ValueError, match="there is no handler"):
+        Runner(database, handlers=named)
+    named.handler("charge", queue="payments")(lambda task: None)
+
+    @named.function("mail", queue="mails", connection=database)
+    def mail() -> None: ...
+
+    db.execute("select rdq.create_queue('payments'), rdq.create_queue('other')")
+    with pytest.raises(psycopg.Error, match=r"select rdq\.create_queue\('mails'\);"):
+        Runner(database, handlers=named).run(until_idle=True)
+    db.execute("select rdq.create_queue('mails')")
+    for route in [("payments", "charge"), ("mails", "mail"), ("other", "charge")]:
+        db.execute("select rdq.submit(%s, %s, '{}'::json)", route)
+    Runner(database, handlers=named).run(until_idle=True)
+    assert db.execute("select queue from rdq.tasks where status <> 'SUCCEEDED'").fetchall() == [
+        ("other",)
+    ]
+
+    named.handler("stray")(lambda task: None)
+    with pytest.raises(ValueError, match="handler 'stray' names no queue"):
+        Runner(database, handlers=named)
 
 
 def test_the_garbage_collector_skips_the_loaded_modules(queue: Queue, run: Run) -> None:

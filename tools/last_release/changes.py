@@ -44,6 +44,14 @@ STEPS: Final[dict[str, tuple[Edit, ...]]] = {
         Edit("docs/tutorial.md", "100 failed as AMBIGUOUS:", "100 are in doubt:"),
         Edit("docs/tutorial.md", "may do it\n         again", "may do it again"),
     ),
+    "The error of a missing queue has the command that creates it": tuple(
+        Edit(
+            f"tests/examples/tours/{language}/expected.txt",
+            " with rdq.create_queue.",
+            ": select rdq.create_queue('shoq');",
+        )
+        for language in ("csharp", "php", "ruby")
+    ),
 }
 """Sentences of the changelog, with what a user who follows them does to a page or a script."""
 

@@ -13,6 +13,8 @@ _REWRITES: Final = {
     r"alone with a run_at": "by its id with --run-at now",
     r"allow_pending => true": "--allow-pending",
     r"since => '-infinity'": "--since 1970-01-01",
+    rf"select rdq\.create_queue\('{_NAME}'\);(?= To list)": r"rdq-runner queue create \1",
+    r"select rdq\.create_queue\(.*\);(?= To list)": "rdq-runner queue create NAME",
     r" To list the queues: select queue from rdq\.queues;": "\nTo list them: rdq-runner queue list",
     r"select \* from rdq\.tokens;": "rdq-runner token list",
     r"select \* from rdq\.runs;": "rdq-runner runs list",

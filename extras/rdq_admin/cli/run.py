@@ -27,7 +27,7 @@ from rdq_admin.cli.exits import refusal
 from rdq_admin.cli.typed import Seconds, Word
 from rdq_runner.database.version import SchemaError
 from rdq_runner.execution import signals
-from rdq_runner.handlers import Handlers, HandlersError, load
+from rdq_runner.handlers import Handlers, HandlersError, load, named_queues
 from rdq_runner.text import logs
 
 COLLECTOR_THRESHOLD: Final = 5_000
@@ -70,8 +70,8 @@ log_format_option = option(
     type=queue_and_bound,
     metavar="QUEUE[=N]",
     multiple=True,
-    required=True,
-    help="Queue to work on, with at most N of its tasks at once; repeatable.",
+    help="Queue to work on, with at most N of its tasks at once; repeatable."
+    "  [default: those that the handlers name]",
 )
 @option(
     "--handlers",
@@ -215,7 +215,7 @@ def run(
     log_level: logs.LogLevel,
     **options: Any,
 ) -> None:
-    """Claim tasks from the given queues, and run their handlers.
+    """Claim tasks from queues, and run their handlers.
 
     On SIGTERM, SIGINT or SIGHUP, the runner claims no more tasks, lets running handlers finish,
     reports their outcomes and exits. Tasks that are not finished in time go back to their queue. On
@@ -245,12 +245,13 @@ def run(
             if greenlets.is_patched_late():
                 raise refusal(HandlersError(greenlets.TOO_LATE)) from error
             raise
+        served = dict(queues) or _queues_of(registered)
         _apply_log_options(context, log_level)
         cluster = chosen(dsn, all_nodes, nodes)
         is_default = context.get_parameter_source("poll_interval") is ParameterSource.DEFAULT
         if cluster and not nodes and is_default:
             options["poll_interval"] = CITUS_POLL_SECONDS
-        options |= {"queues": dict(queues), "handlers": registered}
+        options |= {"queues": served, "handlers": registered}
         try:
             runner = Runners(cluster, **options) if cluster else Runner(dsn, **options)
         except (HandlersError, ValueError, psycopg.Error) as error:
@@ -282,6 +283,13 @@ def import_handlers(source: str | None) -> Handlers:
     if add := click.get_current_context().ensure_object(Caller).add_handlers:
         add(handlers)
     return handlers
+
+
+def _queues_of(handlers: Handlers) -> dict[str, int | None]:
+    try:
+        return dict.fromkeys(named_queues(handlers))
+    except ValueError as error:
+        raise click.UsageError(f"{error}: give each handler a queue=, or give --queue") from None
 
 
 def _apply_log_options(context: click.Context, log_level: logs.LogLevel) -> None:

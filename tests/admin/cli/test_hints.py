@@ -13,7 +13,7 @@ def test_a_runner_for_a_missing_queue_says_how_to_create_it(rdq):
     said = rdq("run", "--queue", "nope", exits=1).stderr
     assert (
         'Error: queue "nope" does not exist\n'
-        "Hint: Correct the name, or create the queue with 'rdq-runner queue create'.\n"
+        "Hint: Correct the name, or create the queue: rdq-runner queue create nope\n"
         "To list them: rdq-runner queue list\n"
     ) in said
     assert "PL/pgSQL" not in said

@@ -140,7 +140,7 @@ def _rehearse(handler: Registration, task: Task, dsn: str, *, debug: bool) -> Ex
             _say(f"The handler snoozed for {snoozed.delay:g} s{why}, so its work is not done.")
             _say("The task is still a dead letter. After a redrive, it would wait and run again.")
             return Exit.DONE
-        failure = failure_of(error, handler)
+        failure = failure_of(error, handler.for_errors(task))
         screen.stack(failure.stack or failure.message, err=True)
         judge = "the HTTP status" if failure.is_answer else "the rules of the queue"
         kind = failure.error_class or f"{judge} would decide its class"

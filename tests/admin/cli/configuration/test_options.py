@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import click
@@ -14,7 +15,7 @@ import pytest
 from click.testing import CliRunner
 
 from rdq_admin.cli import main
-from rdq_runner import runner
+from rdq_runner import Handlers, runner
 from tests.support import command_tree
 from tests.support.commands import ROOT, rdq_runner
 from tests.support.in_process import in_process
@@ -276,3 +277,16 @@ def test_certificates_and_the_proxy_are_options_but_no_password_is_in_the_file(
     with pytest.raises(AssertionError, match="egress_proxy: this file must not contain") as refused:
         options(text=f'{FILE}egress_proxy = "{url}"')
     assert SECRET not in str(refused.value)
+
+
+def test_without_queues_the_handlers_name_them_or_the_command_refuses(options, monkeypatch):
+    handlers = Handlers()
+    monkeypatch.setitem(sys.modules, "named", SimpleNamespace(handlers=handlers))
+    handlers.handler("charge", queue="payments")(lambda task: None)
+    assert options("--handlers", "named")["queues"] == {"payments": None}
+    handlers.handler("stray")(lambda task: None)
+    assert options("--handlers", "named", "--queue", "q")["queues"] == {"q": None}
+    with pytest.raises(AssertionError, match=r"handler 'stray' names no queue.*--queue"):
+        options("--handlers", "named")
+    with pytest.raises(AssertionError, match=r"there is no handler.*--queue"):
+        options()

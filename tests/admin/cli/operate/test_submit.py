@@ -65,7 +65,7 @@ def test_a_mistake_is_named_and_nothing_is_stored(rdq, stored, queue):
         (["q", "h", "1" * 1025], None, 1, "max_payload_bytes with 'rdq-runner queue alter'"),
         (["q", "h"], "x" * 5_000_000, 1, 'queue "q" accepts at most 1024'),
         (["q", "Charge", "{}"], None, 1, "handler is not a valid name"),
-        (["nope", "h", "{}"], None, 4, "create the queue with 'rdq-runner queue create'"),
+        (["nope", "h", "{}"], None, 4, "create the queue: rdq-runner queue create nope"),
     ]:
         assert said in rdq("submit", *words, stdin=stdin, exits=status).stderr
     assert stored() == []

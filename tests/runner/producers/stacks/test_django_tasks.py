@@ -98,6 +98,42 @@ def test_a_task_has_the_policy_of_the_backend_for_which_it_is_declared(project, 
     assert (status, attempts, [*declared]) == ("DEAD", 9, ["shop.tasks.sync"])
 
 
+def test_using_another_backend_gives_its_error_classes_and_refuses_its_policy(project, database):
+    project.write(
+        "# mysite/settings.py, at the end\n"
+        "TASKS['once'] = TASKS['default'] | {'OPTIONS': {'max_attempts': 1}}\n"
+        "TASKS['plain'] = TASKS['default'] | {'OPTIONS': {}, 'QUEUES': ['slow']}\n"
+        f"TASKS['now'] = {{'BACKEND': '{PACKAGES[0]}.backends.immediate.ImmediateBackend'}}\n"
+    )
+    project.write(
+        "# shop/tasks.py, at the end\n@task(backend='now')\ndef foreign(order, currency): ...\n"
+    )
+    project.write("""# enqueue.py
+import django
+django.setup()
+from django.core.management import call_command
+from shop.tasks import charge, foreign
+
+for each in (charge, foreign):
+    try:
+        each.using(backend="once").enqueue(1, "euro")
+    except Exception as error:
+        print(error)
+charge.enqueue(1, "euro")
+charge.using(backend="plain", queue_name="slow").enqueue(1, "euro")
+call_command("rdq", "run", "--until-idle")
+""")
+    with Sandbox(database) as rdq:
+        rdq.create_queue("default")
+        rdq.create_queue("slow")
+        assert project.type("python enqueue.py").count("'once' differs in max_attempts") == 2
+        ends = "select queue, status, attempt_count from rdq.tasks order by queue"
+        assert rdq.connection.execute(ends).fetchall() == [
+            ("default", "DEAD", 1),
+            ("slow", "PENDING", 1),
+        ]
+
+
 def test_the_check_passes_without_a_database(project):
     assert "no issues" in project.type("PGDATABASE=missing python manage.py check")
     project.write("# mysite/settings.py, at the end\nDATABASES = {}\n")
