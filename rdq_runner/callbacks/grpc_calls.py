@@ -32,7 +32,7 @@ from rdq_runner.callbacks.proxy import Proxy
 from rdq_runner.callbacks.requests import spelled
 from rdq_runner.callbacks.verdicts import Exchange, GrpcStatus, NotSent, Trouble, TroubleKind
 from rdq_runner.database.rows import Endpoint
-from rdq_runner.tasks import shortages
+from rdq_runner.tasks import pushback, shortages
 from rdq_runner.text.extras import install_command
 
 MOST_CHANNELS: Final = 100
@@ -289,7 +289,5 @@ async def _send(
         code, message = error.code().name, error.details() or ""
         # A deadline means the same, whichever side notices it first.
         made_up = code != "DEADLINE_EXCEEDED" and bool(_NO_ANSWER.search(message))
-        pushback = dict(iter(error.trailing_metadata() or ())).get("grpc-retry-pushback-ms")
-        # grpcio has read it as a number, and made a negative one of anything else.
-        return GrpcStatus(code, message, None if pushback is None else int(pushback), made_up)
+        return GrpcStatus(code, message, pushback.milliseconds(error), made_up)
     return GrpcStatus("OK")

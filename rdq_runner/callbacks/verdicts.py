@@ -8,6 +8,7 @@ the attempt is AMBIGUOUS if the second gets no answer either.
 """
 
 import math
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
@@ -49,6 +50,13 @@ _GRPC: Final[dict[str, Verdict]] = {
 }
 # With a pushback these speak of the service and not of one task, as 403, 429 and 503 do.
 _THROTTLES: Final = ("PERMISSION_DENIED", "RESOURCE_EXHAUSTED", "UNAVAILABLE")
+# Servers have only words to tell a request above their size limit from a quota that is used up.
+_TOO_LARGE: Final = re.compile(
+    "received message larger than max"  # C++, Python, Go and Node.js
+    "|gRPC message exceeds maximum size"  # Java
+    "|received message exceeds the maximum configured message size",  # .NET
+    re.IGNORECASE,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,7 +142,7 @@ class GrpcStatus:
 
     code: str
     message: str = ""
-    pushback: int | None = None
+    pushback: float | None = None
     made_up: bool = False
 
 
@@ -208,6 +216,8 @@ def grpc_outcome(exchange: Exchange, status: GrpcStatus, rules: Sequence[Rule]) 
         if _GRPC.get(status.code) != "AMBIGUOUS":
             status = replace(status, code="INTERNAL")
     means, wait = _GRPC.get(status.code, "PERMANENT"), None
+    if status.code == "RESOURCE_EXHAUSTED" and _TOO_LARGE.search(status.message):
+        means = "PERMANENT"
     if status.pushback is not None and means != "SUCCEEDED":
         if status.pushback < 0:
             means = "PERMANENT"

@@ -5,12 +5,14 @@ and they change no class.
 """
 
 import errno
+import math
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from typing import Any, Final
 
+from rdq_runner.tasks import pushback
 from rdq_runner.text import responses
 from rdq_runner.text.storable import Json
 
@@ -35,6 +37,8 @@ _HEADERS: Final[Sequence[Place]] = (
 _CODES: Final[Sequence[Place]] = (("sqlstate",), ("pgcode",), ("sqlite_errorname",), ("code",))
 # AWS throttles with a 400, so its code is reported beside the status.
 _SERVICE_CODE: Final[Place] = ("response", "Error", "Code")
+# Stripe's code, and the type that Anthropic gives an error in a stream.
+_VENDOR_CODES: Final[Sequence[Place]] = (("error", "code"), ("type",))
 _ATTRIBUTES: Final = frozenset(
     {"recipients", "errno"} | {first for first, *_ in (*_STATUSES, *_CODES)}
 )
@@ -64,15 +68,37 @@ def of(error: BaseException, *names: str, with_headers: bool = True) -> dict[str
         if isinstance(status, int) and status in _ERROR_STATUSES:
             answer: dict[str, Json] = {"status": int(status)}
             if with_headers:
-                answer["headers"] = _headers(error)
+                answer["headers"] = _headers(error) or _grpc_wait(read(error, ("response",)))
             return answer | _short_codes(read(error, _SERVICE_CODE))
-    return _short_codes(*_codes(error), *names)
+    hint = _short_codes(*_codes(error), *names)
+    if with_headers and (wait := _grpc_wait(error)):
+        hint["headers"] = wait
+    return hint
+
+
+def service_codes(error: BaseException) -> list[Json]:
+    """Return the codes with which a vendor says more than with its status, if it has sent one."""
+    found = [read(error, place) for place in _VENDOR_CODES]
+    if isinstance(reasons := read(error, ("response", "CancellationReasons")), list):  # DynamoDB
+        found += [read(reason, ("Code",)) for reason in reasons]
+    return [*dict.fromkeys(filter(_is_code, found))]
+
+
+def _is_code(code: object) -> bool:
+    return isinstance(code, str) and bool(_CODE.fullmatch(code))
+
+
+def _grpc_wait(call: object) -> dict[str, Json]:
+    """Return the pushback of a call of gRPC, as the header that would ask for it."""
+    if type(call).__module__.startswith("grpc."):
+        with suppress(Exception):  # the base class has no methods
+            if (wait := pushback.milliseconds(call) or 0) > 0:
+                return {"retry-after": str(math.ceil(wait / 1000))}
+    return {}
 
 
 def _short_codes(*found: object) -> dict[str, Json]:
-    codes: list[Json] = [
-        str(code) for code in found if isinstance(code, str) and _CODE.fullmatch(code)
-    ]
+    codes: list[Json] = [str(code) for code in found if _is_code(code)]
     return {"codes": codes} if codes else {}
 
 

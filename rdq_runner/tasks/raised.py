@@ -10,9 +10,9 @@ import re
 from collections.abc import Callable, Mapping
 from functools import lru_cache
 from traceback import walk_tb
-from typing import Any, Final
+from typing import Any, Final, cast
 
-from rdq_runner.tasks import connect_errors, hints
+from rdq_runner.tasks import connect_errors, hints, pushback
 from rdq_runner.text.storable import Json
 
 Link = dict[str, Json]
@@ -26,8 +26,21 @@ _MOST_MEMBERS: Final = 100
 _DECISIVE: Final = frozenset({"busy", "status", "reply"})
 
 _NO_CONNECTION: Final = frozenset(
-    {"botocore.ConnectTimeoutError", "botocore.EndpointConnectionError"}
+    {
+        "botocore.ConnectTimeoutError",
+        "botocore.EndpointConnectionError",
+        "psycopg_pool.PoolTimeout",
+        "psycopg_pool.TooManyRequests",
+    }
 )
+# libpq keeps only the words with which a server refuses a connection, and not their SQLSTATE.
+_OF_LIBPQ: Final = frozenset({"psycopg.OperationalError", "psycopg2.OperationalError"})
+_SQLSTATES: Final = {
+    "53300": re.compile(
+        "FATAL: +(sorry, too many clients|too many connections|remaining connection)"
+    ),
+    "57P03": re.compile("FATAL: +the database system is "),
+}
 # This one is also raised if the proxy hangs up after the request.
 _NO_PROXY: Final = "botocore.ProxyConnectionError"
 # These wrap an error without ``raise … from``.
@@ -46,7 +59,6 @@ _NO_CHANNEL: Final = re.compile(
     "failed to connect to all addresses|connections to all backends failing"
     "|DNS resolution failed|errors resolving"
 )
-_PUSHBACK: Final = "grpc-retry-pushback-ms"
 # Like a 500 or a 504, these leave the work in doubt even if they name a wait.
 _IN_DOUBT: Final = ("CANCELLED", "DATA_LOSS", "DEADLINE_EXCEEDED", "INTERNAL", "UNKNOWN")
 
@@ -148,6 +160,12 @@ def _link(error: BaseException, statuses: Mapping[int, str]) -> Link:
         return {"reply": reply} if reply else {}
     if _OUT_OF_RETRIES in known and (found := _ITS_STATUS.fullmatch(str(error))):
         link = {"status": int(found[1])}
+    if known & _OF_LIBPQ and not link:
+        codes: list[Json] = [code for code, words in _SQLSTATES.items() if words.search(str(error))]
+    else:
+        codes = hints.service_codes(error)
+    if codes:
+        link["codes"] = [*cast(list[Json], link.get("codes", [])), *codes]
     if isinstance(status := link.get("status"), int) and status in statuses:
         link["busy"] = statuses[status] == "TRANSIENT"
     return link
@@ -166,8 +184,8 @@ def _is_turned_away(call: Any) -> bool:
     if not callable(getattr(call, "code", None)):  # the base class has no methods
         return False
     code = call.code().name
-    if (pushback := dict(iter(call.trailing_metadata() or ())).get(_PUSHBACK)) is not None:
-        return str(pushback).isdecimal() and code not in _IN_DOUBT  # a negative one wants no retry
+    if (wait := pushback.milliseconds(call)) is not None:
+        return wait >= 0 and code not in _IN_DOUBT
     return code == "UNAVAILABLE" and bool(_NO_CHANNEL.match(call.details() or ""))
 
 

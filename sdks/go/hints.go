@@ -1,11 +1,15 @@
 package rdq
 
 import (
+	"encoding/binary"
 	"fmt"
+	"math"
 	"reflect"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 )
 
 // A hint is what the error of a library carries. The database judges it, and it changes no class.
@@ -39,6 +43,9 @@ func hintOf(err error) (h hint) {
 	defer func() { _ = recover() }()
 	if h.Status = statusOf(err); h.Status == 0 {
 		h.Codes = codesOf(err)
+		if wait, _ := retryInfo(err); wait > 0 {
+			h.Headers = map[string]string{"retry-after": strconv.Itoa(int(math.Ceil(wait.Seconds())))}
+		}
 		return h
 	}
 	for _, path := range headerFields {
@@ -91,6 +98,35 @@ func codesOf(err error) (codes []string) {
 		}
 	}
 	return codes
+}
+
+// retryInfo returns the delay of a google.rpc.RetryInfo among the details of gRPC's status. Only the
+// encoded form is read, since the program need not have linked that type.
+func retryInfo(err error) (wait time.Duration, ok bool) {
+	status := reflect.ValueOf(err).MethodByName("GRPCStatus")
+	if !status.IsValid() {
+		return 0, false
+	}
+	message := status.Call(nil)[0].MethodByName("Proto").Call(nil)[0].Elem()
+	for _, detail := range message.FieldByName("Details").Seq2() {
+		encoded := detail.Elem().FieldByName("Value").Bytes()
+		if !strings.HasSuffix(detail.Elem().FieldByName("TypeUrl").String(), "/google.rpc.RetryInfo") || len(encoded) < 2 {
+			continue
+		}
+		// After the tag and length of the delay come its seconds and nanoseconds, each unless it is zero.
+		const secondsTag, nanosecondsTag, longest = 0x08, 0x10, 1e9
+		units := map[byte]time.Duration{secondsTag: time.Second, nanosecondsTag: time.Nanosecond}
+		for rest := encoded[2:]; len(rest) > 0; {
+			number, size := binary.Uvarint(rest[1:])
+			if size <= 0 {
+				break
+			}
+			wait += time.Duration(min(max(int64(number), 0), longest)) * units[rest[0]]
+			rest = rest[1+size:]
+		}
+		return wait, true
+	}
+	return 0, false
 }
 
 // innerCapitals finds the words of DeadlineExceeded, which gRPC itself calls DEADLINE_EXCEEDED.

@@ -1,6 +1,8 @@
 package rdq
 
 import (
+	"errors"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -15,8 +17,15 @@ type sign struct {
 	Busy   bool     `json:"busy,omitzero"` // for what no code tells
 }
 
-// mysqlCodes has the names of MySQL's errors of locks, of which its driver has only the numbers.
-var mysqlCodes = map[uint64]string{1205: "ER_LOCK_WAIT_TIMEOUT", 1213: "ER_LOCK_DEADLOCK"}
+// mysqlCodes has the names of MySQL's errors of locks and of too many connections, of which
+// its driver has only the numbers.
+var mysqlCodes = map[uint64]string{
+	1040: "ER_CON_COUNT_ERROR", 1203: "ER_TOO_MANY_USER_CONNECTIONS", 1226: "ER_USER_LIMIT_REACHED",
+	1205: "ER_LOCK_WAIT_TIMEOUT", 1213: "ER_LOCK_DEADLOCK",
+}
+
+// grpcInDoubt has the codes that leave the work in doubt, as a 500 does, also if they name a wait.
+var grpcInDoubt = []string{"CANCELED", "DATA_LOSS", "DEADLINE_EXCEEDED", "INTERNAL", "UNKNOWN"}
 
 // grpcUnconnected matches how grpc-go says that a call has found no connection. It keeps no cause, and
 // UNAVAILABLE alone can come after the method has run.
@@ -42,30 +51,58 @@ func signOf(err error) (s sign) {
 	if number := field(err, "Number"); name == "mysql.MySQLError" && mysqlCodes[number.Uint()] != "" {
 		return sign{Codes: []string{mysqlCodes[number.Uint()]}}
 	}
+	if refusal, ok := errors.AsType[interface {
+		error
+		sqlError
+	}](err); ok && name == "pgconn.ConnectError" {
+		// It joins the errors of all its tries, with and without TLS. None has sent a statement.
+		return sign{Codes: []string{refusal.SQLState()}}
+	}
 	if s.Status = statusOf(err); s.Status != 0 {
-		// Beside a status, a vendor's own code, such as 40001, is no SQLSTATE.
-		s.Codes = serviceCodes(err)
+		// The second version of AWS's SDK has the code in an error beneath the one with the status.
+		s.Codes = serviceCodes(chain(err)...)
 		return s
 	}
-	s.Codes = codesOf(err)
-	s.Busy = slices.Contains(s.Codes, "UNAVAILABLE") && grpcUnconnected.MatchString(err.Error())
+	s.Codes = append(codesOf(err), serviceCodes(err)...)
+	s.Codes = slices.Compact(s.Codes)
+	if _, ok := retryInfo(err); ok {
+		s.Busy = !slices.ContainsFunc(s.Codes, func(code string) bool { return slices.Contains(grpcInDoubt, code) })
+	} else {
+		s.Busy = slices.Contains(s.Codes, "UNAVAILABLE") && grpcUnconnected.MatchString(err.Error())
+	}
 	return s
 }
 
-// serviceCodes returns the code of AWS that belongs to a status. AWS throttles with a 400, and the
-// second version of its SDK has the code in an error beneath the one with the status.
-func serviceCodes(err error) []string {
-	for _, link := range chain(err) {
-		var code string
-		switch link := link.(type) {
-		case interface{ ErrorCode() string }:
-			code = link.ErrorCode()
-		case interface{ Code() string }:
-			code = link.Code()
-		}
-		if shortCode.MatchString(code) {
-			return []string{code}
+// serviceCodes returns the codes with which a vendor says more than with its status. AWS throttles
+// with a 400, and an error in a stream comes after a 200.
+func serviceCodes(links ...error) (codes []string) {
+	add := func(code reflect.Value) {
+		code = reflect.Indirect(code)
+		if code.Kind() == reflect.String && shortCode.MatchString(code.String()) && !slices.Contains(codes, code.String()) {
+			codes = append(codes, code.String())
 		}
 	}
-	return nil
+	for _, link := range links {
+		switch link := link.(type) {
+		case interface{ ErrorCode() string }:
+			add(reflect.ValueOf(link.ErrorCode()))
+		case interface{ Code() string }:
+			add(reflect.ValueOf(link.Code()))
+		}
+		switch nameOf(link) {
+		case "stripe.Error":
+			add(field(link, "Code"))
+		case "apierror.Error": // Anthropic
+			if kind := reflect.ValueOf(link).MethodByName("Type"); kind.IsValid() {
+				add(kind.Call(nil)[0])
+			}
+		case "types.TransactionCanceledException": // DynamoDB
+			if reasons := field(link, "CancellationReasons"); reasons.IsValid() {
+				for _, reason := range reasons.Seq2() {
+					add(reason.FieldByName("Code"))
+				}
+			}
+		}
+	}
+	return codes
 }

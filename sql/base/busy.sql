@@ -56,23 +56,42 @@ begin
   end if;
   for place in 0 .. rdq._length_of(link -> 'codes') - 1 loop
     code := link -> 'codes' ->> place;
-    -- AWS throttles with a 400, so its codes count whatever the status. A code for a lock conflict counts only without
-    -- an HTTP status. With one, it is a vendor's own code that merely looks like a SQLSTATE.
-    if rdq._is_aws_throttling_code(code) or rdq._is_lock_conflict(code) and link ->> 'status' is null then
+    if rdq._code_says_busy(code, has_status => link ->> 'status' is not null) then
       return true;
     end if;
   end loop;
   return case
     -- After a 500, a 502 or a 504, the work may have been done.
     when jsonb_typeof(link -> 'status') = 'number' then link -> 'status' in ('429', '503', '529')
-    -- SMTP's replies for "not now" (RFC 5321, section 4.2.3).
-    when jsonb_typeof(link -> 'reply') = 'number' then link -> 'reply' in ('421', '450', '451', '452')
+    -- In SMTP, every 4xx says that the action has not occurred, and may be asked for again (RFC 5321, section 4.2.1).
+    when jsonb_typeof(link -> 'reply') = 'number' then link -> 'reply' between '400' and '499'
   end;
 end
 $$;
 
--- Tells whether a code is that of a deadlock, a serialization failure or a lock timeout: a SQLSTATE, or one of MySQL or
--- SQLite.
-create or replace function rdq._is_lock_conflict(code text) returns boolean
+-- Tells whether the code of an error says that its service is busy, in whatever case it is written.
+create or replace function rdq._code_says_busy(code text, has_status boolean) returns boolean
 language sql immutable parallel safe
-return code in ('40P01', '40001', '55P03', 'ER_LOCK_DEADLOCK', 'ER_LOCK_WAIT_TIMEOUT', 'SQLITE_BUSY');
+-- These come with a 400 or a 409.
+return rdq._is_aws_throttling_code(code) or lower(code collate "C") in (
+  -- DynamoDB: another request is writing the item; and the reasons for which it cancels a transaction.
+  'transactionconflictexception', 'transactioninprogressexception', 'replicatedwriteconflictexception',
+  'transactionconflict', 'throttlingerror', 'provisionedthroughputexceeded',
+  -- Stripe: another request with this key is running.
+  'idempotency_key_in_use'
+)
+-- Beside an HTTP status, one of these is a vendor's own code, which may merely look like a SQLSTATE.
+or not has_status and lower(code collate "C") in (
+  -- A deadlock, a serialization failure or a lock timeout, in PostgreSQL, MySQL or SQLite.
+  '40p01', '40001', '55p03', 'er_lock_deadlock', 'er_lock_wait_timeout', 'sqlite_busy',
+  -- The database admits no connection, because it has too many, or is starting or stopping.
+  '53300', '57p03', 'er_con_count_error', 'er_too_many_user_connections', 'er_user_limit_reached',
+  -- What Anthropic, OpenAI and Bedrock send for a 429, 503 or 529 once a stream has begun with a 200.
+  'overloaded_error', 'rate_limit_error', 'rate_limit_exceeded', 'serviceunavailableexception'
+);
+
+-- Tells whether a service is busy with an earlier copy of the same request, which may therefore have its effect.
+create or replace function rdq._meets_itself(failure jsonb) returns boolean
+language sql immutable parallel safe
+return failure @? '$.raised[*][*].codes[*]
+  ? (@ like_regex "^(idempotency_key_in_use|TransactionInProgressException)$" flag "i")';

@@ -65,13 +65,13 @@ return code like '08___' -- no connection
   or code in ('28000', '28P01') -- our own login is wrong
   or code = '57014'; -- a statement has timed out
 
--- Tells whether an error code of AWS says that it throttles us.
+-- Tells whether an error code of AWS says that it throttles us. In a stream, Bedrock begins it with a small letter.
 create or replace function rdq._is_aws_throttling_code(code text) returns boolean
 language sql immutable parallel safe
-return code in (
-  'BandwidthLimitExceeded', 'EC2ThrottledException', 'LimitExceededException', 'ProvisionedThroughputExceededException',
-  'RequestLimitExceeded', 'RequestThrottled', 'RequestThrottledException', 'SlowDown', 'ThrottledException',
-  'Throttling', 'ThrottlingException', 'TooManyRequestsException', 'PriorRequestNotComplete'
+return lower(code collate "C") in (
+  'bandwidthlimitexceeded', 'ec2throttledexception', 'limitexceededexception', 'provisionedthroughputexceededexception',
+  'requestlimitexceeded', 'requestthrottled', 'requestthrottledexception', 'slowdown', 'throttledexception',
+  'throttling', 'throttlingexception', 'toomanyrequestsexception', 'priorrequestnotcomplete'
 );
 
 -- Tells whether an error code of AWS points to a problem of the service. Most of these come with a 400, but AWS's own

@@ -59,6 +59,9 @@ begin
     elsif given.error_class = 'AMBIGUOUS' and failures[given.number] ? 'raised' then
       if rdq._is_busy_failure(failures[given.number], (rdq._queue(given.queue)).error_rules) then
         given.detail := rdq._with_mark(given.detail, 'rdq_busy', 'true');
+        if rdq._meets_itself(failures[given.number]) then
+          given.detail := rdq._with_mark(given.detail, 'rdq_begun', 'true');
+        end if;
       end if;
     end if;
     failure := row(

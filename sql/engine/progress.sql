@@ -4,8 +4,8 @@
 -- keeps a hash of that one, as saved_value.began_with. _conclude() marks the attempt (base/marks.sql), and spending.sql
 -- counts from the last mark on.
 --
--- A handler may save a new value each time and get nowhere. So progress counts only while the life has had no more than
--- nine times each limit. After that the task runs out its schedule, and so has less than ten times any limit.
+-- A handler may save a new value each time and get nowhere. So progress counts only within a bound for each limit
+-- (_progress_counts). After that the task runs out its schedule.
 
 -- Returns the hash by which two checkpoints are compared.
 create or replace function rdq._checkpoint_hash(checkpoint jsonb) returns bytea
@@ -60,12 +60,13 @@ language plpgsql immutable
 as $$
 declare
   most_rounds constant bigint := 9;
+  -- A long import meets many errors and deploys, however low its limits are. A crash also hurts the tasks beside it.
+  always_allowed constant bigint := 1000;
 begin
-  return runs <= most_rounds * policy.max_attempts
-    and doubtful <= most_rounds * policy.ambiguous_attempts
+  return runs <= greatest(most_rounds * policy.max_attempts, always_allowed)
+    and doubtful <= greatest(most_rounds * policy.ambiguous_attempts, always_allowed)
+    and releases <= greatest(most_rounds * policy.max_releases, always_allowed)
     and expired <= most_rounds * policy.vanish_limit
-    -- A low max_releases is meant for workers that lack the handler, and not for deploys during a long task.
-    and releases <= most_rounds * greatest(policy.max_releases, rdq._default_limit('max_releases'))
     and snoozes <= most_rounds * rdq._max_snoozes();
 end
 $$;

@@ -23,6 +23,8 @@ begin
     from rdq.attempt a
     where a.task_id = l.task_id and a.attempt_no >= l.attempt_no - 20
       and (rdq._leaves_doubt(a.outcome, a.error_class, a.error_type, a.detail)
+        -- A gateway such as Envoy also answers 503 if it loses the receiver after it has passed the request on.
+        or a.error_type = 'http.503' or a.detail -> 'status' = '503'
         or (a.error_class, a.error_type) = ('TRANSIENT', 'http.409') and (rdq._answer_waits(a.detail, now())).asked is null)
     limit 1
   ) is not null
@@ -37,7 +39,7 @@ can skip the call if `attempt_no` is 1 and `redrive_count` is 0.
 
 - `idempotency_key`: the id of the task, until a redrive edits its payload. Each new payload gets a new key, and the
   payload that was submitted gets the id back.
-- `in_doubt`: a recent attempt had an unknown outcome, so the service may still be working on it';
+- `in_doubt`: a recent attempt had an unknown outcome or got a 503, so the service may still be working on it';
 
 -- Gives a task the key for the payload that is about to replace its own. The caller has taken its ticket.
 create or replace function rdq._renew_idempotency_key(task rdq.task, payload bytea) returns void

@@ -48,7 +48,7 @@ declare
     '^An error occurred [(](40[0-4]|AccessDenied|ExpiredToken|Invalid|NoSuch|UnrecognizedClient|Validation)';
 begin
   if rdq._was_busy(attempt.detail) then
-    return true;
+    return not rdq._had_begun(attempt.detail);
   -- The outcome stays unknown if the error's type says "Ambiguous", or names an outage such as a timeout. So it does if
   -- the message has a 500, 502 or 504, even beside a 4xx, because a gateway may quote the answer that it has got.
   elsif attempt.error_type ~ 'Ambiguous' or attempt.message collate "C" ~ '(?<![0-9])50[024](?![0-9])'

@@ -63,8 +63,7 @@ return rdq._phrase(
   '[{budget.attempts_left:if}{budget.give_up_at:if} Its deadline may end it sooner.]'
   '[{budget.restarted_at_attempt:if}{has_had_more:if} Progress has restarted the count of its attempts, of which it '
   'has had {budget.life_attempts} in all.]'
-  '[{budget.is_progress_spent:if} Its progress has stopped counting, because it has had more than nine times one of '
-  'its limits.]'
+  '[{budget.is_progress_spent:if} Its progress has stopped counting, because it has had too many attempts in all.]'
   '[ The {budget.cut_by} of its queue cuts short the {budget.cut} that it or its handler was given.]',
   facts || jsonb_build_object(
     'has_had_more', nullif(facts #> '{budget,life_attempts}' > facts #> '{budget,attempt_count}', false)

@@ -16,6 +16,7 @@ from socketserver import BaseRequestHandler, StreamRequestHandler, ThreadingTCPS
 import grpc
 import psycopg
 import trustme
+from google.rpc import error_details_pb2, status_pb2
 
 from rdq_runner.testing.private_server import Server
 from tests.support.waiting import wait_until
@@ -51,9 +52,11 @@ def _raw(serve: Callable[[socket.socket], object]) -> Iterator[int]:
 
 
 @contextmanager
-def http(status: int, retry_after: int | None = None, aws_code: str = "") -> Iterator[int]:
+def http(
+    status: int, retry_after: int | None = None, aws_code: str = "", code: str = "invalid_timeout"
+) -> Iterator[int]:
     """Answer with a status, and a body that the SDK of each vendor can read."""
-    body = b'{"error": {"type": "api_error", "code": "invalid_timeout", "message": "no"}}'
+    body = b'{"error": {"type": "api_error", "code": "%s", "message": "no"}}' % code.encode()
     if aws_code:
         body = b'{"__type": "com.amazonaws.sqs#%s", "message": "no"}' % aws_code.encode()
 
@@ -130,13 +133,29 @@ def smtp(command: str, code: int) -> Iterator[int]:
         yield port
 
 
+def retry_info(name: str, seconds: float) -> tuple[str, bytes]:
+    """Return the trailer with the details of a status, of which the second asks to wait."""
+    status = status_pb2.Status(code=grpc.StatusCode[name].value[0], message="no")
+    status.details.add().Pack(error_details_pb2.ErrorInfo(reason="QUOTA"))
+    status.details.add().Pack(error_details_pb2.RetryInfo(retry_delay=timedelta(seconds=seconds)))
+    return "grpc-status-details-bin", status.SerializeToString()
+
+
 @contextmanager
-def grpc_status(name: str, pushback: int | None = None, details: str = "no") -> Iterator[int]:
-    """End each call of ``/shop.Bank/Charge`` with a status, and perhaps milliseconds to wait."""
+def grpc_status(
+    name: str, pushback: int | None = None, details: str = "no", retry_delay: float | None = None
+) -> Iterator[int]:
+    """End each call of ``/shop.Bank/Charge`` with a status, and perhaps a time to wait.
+
+    :param pushback: in milliseconds.
+    :param retry_delay: in seconds, as a ``RetryInfo``.
+    """
 
     def charge(_: bytes, context: grpc.ServicerContext) -> None:
         if pushback is not None:
             context.set_trailing_metadata((("grpc-retry-pushback-ms", str(pushback)),))
+        if retry_delay is not None:
+            context.set_trailing_metadata((retry_info(name, retry_delay),))
         context.abort(grpc.StatusCode[name], details)
 
     method = grpc.unary_unary_rpc_method_handler(charge)
@@ -148,6 +167,29 @@ def grpc_status(name: str, pushback: int | None = None, details: str = "no") -> 
         yield port
     finally:
         server.stop(None)
+
+
+REFUSALS = {
+    "53300": "sorry, too many clients already",
+    "57P03": "the database system is starting up",
+    "28P01": 'password authentication failed for user "shop"',
+}
+
+
+@contextmanager
+def database_refusing(sqlstate: str) -> Iterator[int]:
+    """Refuse each login as a PostgreSQL without TLS does."""
+    fields = f"SFATAL\0VFATAL\0C{sqlstate}\0M{REFUSALS[sqlstate]}\0\0".encode()
+
+    def serve(client: socket.socket) -> None:
+        with client.makefile("rb") as sent:
+            # A request for encryption has only its length and a number.
+            while len(sent.read(max(int.from_bytes(sent.read(4)) - 4, 0))) == 4:
+                client.sendall(b"N")
+        client.sendall(b"E" + (len(fields) + 4).to_bytes(4) + fields)
+
+    with _raw(serve) as port:
+        yield port
 
 
 @contextmanager

@@ -39,6 +39,7 @@ class Fault(NamedTuple):
     name: str
     server: Callable[[], AbstractContextManager[int]] | None = None
     sql: str = ""
+    scheme: str = "http"
 
 
 class Row(NamedTuple):
@@ -69,6 +70,14 @@ def grpc(code: str, pushback: int | None = None) -> Fault:
     return Fault(f"{code}, pushback {pushback}", partial(servers.grpc_status, code, pushback))
 
 
+def retry_info(code: str) -> Fault:
+    return Fault(f"{code}, RetryInfo", partial(servers.grpc_status, code, retry_delay=3000))
+
+
+def login(sqlstate: str) -> Fault:
+    return Fault(sqlstate, partial(servers.database_refusing, sqlstate), scheme="postgresql")
+
+
 def condition(name: str) -> Fault:
     return Fault(name, sql=f"do $$ begin raise {name}; end $$")
 
@@ -76,6 +85,7 @@ def condition(name: str) -> Fault:
 REFUSED: Final = Fault("refused", servers.refusing)
 TIMEOUT: Final = Fault("timeout", servers.silent)
 HUNG_UP: Final = Fault("hung up", servers.hanging_up)
+KEY_IN_USE: Final = Fault("key in use", partial(servers.http, 409, code="idempotency_key_in_use"))
 LOCKED: Final = Fault(
     "lock timeout", sql="do $$ begin set lock_timeout = 1; perform pg_advisory_lock(1); end $$"
 )
@@ -86,6 +96,10 @@ TABLE: Final = [
     Row(API, TIMEOUT, DOUBTFUL),
     Row("boto3", http(400, "ThrottlingException"), BUSY),
     Row("boto3", http(400, "ProvisionedThroughputExceededException"), BUSY),
+    Row("boto3", http(400, "throttlingException"), BUSY),
+    Row("boto3", http(400, "TransactionConflictException"), BUSY),
+    Row("stripe", KEY_IN_USE, BUSY),
+    Row("stripe", http(409), DOUBTFUL),
     Row("boto3", http(400, "ValidationException"), DOUBTFUL),
     Row("boto3_upload", http(503), BUSY),
     Row("boto3_upload", http(500), DOUBTFUL),
@@ -95,6 +109,7 @@ TABLE: Final = [
     *(Row("smtplib", smtp("RCPT", code), BUSY) for code in (421, 450, 452)),
     Row("smtplib", smtp("MAIL", 421), BUSY),
     Row("smtplib", smtp("DATA", 451), BUSY),
+    Row("smtplib", smtp("DATA", 454), BUSY),
     Row("smtplib", smtp("MAIL", 503), DOUBTFUL),
     Row("smtplib", smtp("RCPT", 550), DOUBTFUL),
     Row("smtplib", smtp("QUIT", 421), DOUBTFUL),
@@ -104,6 +119,11 @@ TABLE: Final = [
     Row(GRPC, grpc("RESOURCE_EXHAUSTED"), DOUBTFUL),
     Row(GRPC, grpc("UNAVAILABLE", -1), DOUBTFUL),
     Row(GRPC, grpc("INTERNAL", 10), DOUBTFUL),
+    Row(GRPC, retry_info("RESOURCE_EXHAUSTED"), BUSY),
+    Row(GRPC, retry_info("INTERNAL"), DOUBTFUL),
+    Row(DATABASE, login("53300"), BUSY),
+    Row(DATABASE, login("57P03"), BUSY),
+    Row(DATABASE, login("28P01"), DOUBTFUL),
     Row(DATABASE, condition("deadlock_detected"), BUSY),
     Row(DATABASE, condition("serialization_failure"), BUSY),
     Row(DATABASE, LOCKED, BUSY),
@@ -137,7 +157,8 @@ def tasks(stack: ExitStack, database: str) -> Iterator[tuple[str, Row, dict[str,
     @cache
     def place(fault: Fault) -> dict[str, object]:
         port = fault.server and stack.enter_context(fault.server())
-        url = f"http://{servers.LOOPBACK}:{port}" if port else database
+        url = f"{fault.scheme}://{servers.LOOPBACK}:{port}" if port else database
+        url += "/shop" * (fault.scheme == "postgresql")
         return {"url": url, "sql": fault.sql, "seconds": 2 if fault is TIMEOUT else 120}
 
     for row in TABLE:
@@ -203,8 +224,13 @@ def test_a_busy_failure_gets_eight_attempts_and_a_doubtful_one_five(
         "RuntimeError",
         "TimeoutError",
     }
+    waits = """
+        select distinct a.asked_until >= a.finished_at + '3000 seconds'
+        from rdq.attempt a join rdq.task t on t.id = a.task_id where t.dedupe_key ~ 'RetryInfo'
+        """
+    assert db.execute(waits).fetchall() == [(True,)]
     # People hear of a busy failure as an outage that has had no effect.
-    busy = [name for name, fate in expected.items() if fate == BUSY]
+    busy = [name for name, fate in expected.items() if fate == BUSY and KEY_IN_USE.name not in name]
     said = """
         select distinct rdq.cause_kind(t.task_id), w.detail ? 'may_have_happened'
         from rdq.tasks t, rdq.why(t.task_id) w

@@ -68,6 +68,14 @@ def status(error: str, name: str, pushback: int | None = None, details: str = "n
     return row("grpc", error, partial(servers.grpc_status, name, pushback, details))
 
 
+def retry_info(name: str) -> Row:
+    return row("grpc", f"{name}, RetryInfo", partial(servers.grpc_status, name, retry_delay=0.5))
+
+
+def login(sqlstate: str) -> Row:
+    return row("postgresql", sqlstate, partial(servers.database_refusing, sqlstate))
+
+
 def raising(condition: str) -> Row:
     return row("postgresql", condition, sql=f"do $$ begin raise {condition}; end $$")
 
@@ -90,22 +98,30 @@ TABLE: Final = {
     answer("rdq", 500): SHORT,
     aws_400("RequestThrottled"): BUSY,
     aws_400("ThrottlingException"): BUSY,
+    aws_400("TransactionConflictException"): BUSY,
     aws_400("ValidationException"): SHORT,
     reply("MAIL", 421): BUSY,
     reply("RCPT", 450): BUSY,
     reply("DATA", 451): BUSY,
+    reply("DATA", 454): BUSY,
     reply("DATA", 503): SHORT,
     reply("RCPT", 550): SHORT,
     DEADLOCK: BUSY,
+    login("53300"): BUSY,
+    login("57P03"): BUSY,
+    login("28P01"): SHORT,
     raising("serialization_failure"): BUSY,
     raising("unique_violation"): SHORT,
     row("postgresql", "lock timeout", sql=f"set lock_timeout = 1; {WAITING}"): BUSY,
     row("postgresql", "statement timeout", sql=f"set statement_timeout = 1; {WAITING}"): SHORT,
     row("mysql", "deadlock", partial(mysql_error, 1213, "40001")): BUSY,
     row("mysql", "lock timeout", partial(mysql_error, 1205, "HY000")): BUSY,
+    row("mysql", "too many connections", partial(mysql_error, 1040, "08004")): BUSY,
     row("mysql", "duplicate", partial(mysql_error, 1062, "23000")): SHORT,
     row("grpc", "refused", servers.refusing): BUSY,
     PUSHBACK: BUSY,
+    retry_info("RESOURCE_EXHAUSTED"): BUSY,
+    retry_info("INTERNAL"): SHORT,
     status("broken", "INTERNAL", pushback=1): SHORT,
     status("do not come again", "UNAVAILABLE", pushback=-1): SHORT,
     status("unavailable", "UNAVAILABLE"): SHORT,
@@ -184,3 +200,8 @@ def test_only_a_busy_service_gets_the_long_schedule(
         if End(*found) != tasks[name][1] or "no such client" in error
     ]
     assert not wrong, "\n".join(sorted(wrong))
+    waits = """
+        select distinct a.asked_until >= a.finished_at + '0.5 seconds'
+        from rdq.attempt a join rdq.task t on t.id = a.task_id where t.dedupe_key ~ 'RetryInfo'
+        """
+    assert db.execute(waits).fetchall() == [(True,)]

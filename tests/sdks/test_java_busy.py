@@ -94,6 +94,15 @@ def mailing(replies: str, expected: str) -> Row:
     return Row("mailing", replies, expected, partial(servers._serving, Mailboxes), query=recipients)
 
 
+def retry_info(name: str, expected: str) -> Row:
+    server = partial(servers.grpc_status, name, retry_delay=3000)
+    return Row("grpc", f"{name}, RetryInfo", expected, server)
+
+
+def login(sqlstate: str, expected: str) -> Row:
+    return Row("jdbc", sqlstate, expected, partial(servers.database_refusing, sqlstate))
+
+
 def raised(condition: str, expected: str) -> Row:
     return Row("jdbc", condition, expected, sql=f"do $$ begin raise {condition}; end $$")
 
@@ -104,11 +113,14 @@ TABLE: Final = [
     Row("aws stripe grpc", "timeout", DOUBTFUL, servers.silent),
     aws_400("RequestThrottled", BUSY),
     aws_400("ThrottlingException", BUSY),
+    aws_400("TransactionConflictException", BUSY),
+    Row("stripe", "key in use", BUSY, partial(servers.http, 409, code="idempotency_key_in_use")),
     aws_400("ValidationException", DOUBTFUL),
     reply("MAIL", 421, BUSY),
     reply("RCPT", 450, BUSY),
     reply("DATA", 451, BUSY),
     reply("RCPT", 452, BUSY),
+    reply("DATA", 454, BUSY),
     reply("DATA", 503, DOUBTFUL),
     reply("RCPT", 550, DOUBTFUL),
     mailing("450 451", BUSY),
@@ -120,6 +132,11 @@ TABLE: Final = [
     Row("grpc", "internal, with a pushback", DOUBTFUL, partial(pushing_back, "5000", "INTERNAL")),
     Row("grpc", "unavailable", DOUBTFUL, partial(servers.grpc_status, "UNAVAILABLE")),
     Row("grpc", "exhausted", DOUBTFUL, partial(servers.grpc_status, "RESOURCE_EXHAUSTED")),
+    retry_info("RESOURCE_EXHAUSTED", BUSY),
+    retry_info("INTERNAL", DOUBTFUL),
+    login("53300", BUSY),
+    login("57P03", BUSY),
+    login("28P01", DOUBTFUL),
     raised("deadlock_detected", BUSY),
     raised("serialization_failure", BUSY),
     raised("query_canceled", DOUBTFUL),
@@ -137,13 +154,14 @@ def test_only_an_error_that_says_to_come_again_is_busy(
     db.execute(HELD_LOCK)
     expected = {}
     with pg_variables(database) as variables, log.open("w") as output, ExitStack() as stack:
-        login = {"PGPASSWORD": ""} | {name: quote(part, "") for name, part in variables.items()}
+        own = {"PGPASSWORD": ""} | {name: quote(part, "") for name, part in variables.items()}
         for row in TABLE:
             url = "postgresql://{PGUSER}:{PGPASSWORD}@{PGHOST}:{PGPORT}/{PGDATABASE}".format_map(
-                login
+                own
             )
             if row.server:
-                url = f"http://{servers.LOOPBACK}:{stack.enter_context(row.server())}"
+                place = f"{servers.LOOPBACK}:{stack.enter_context(row.server())}"
+                url = f"postgresql://a:b@{place}/c" if row.clients == "jdbc" else f"http://{place}"
                 url += f"?{row.query}" * bool(row.query)
             for client in row.clients.split():
                 seconds = 1 if row.error == "timeout" else 120
@@ -176,5 +194,10 @@ def test_only_an_error_that_says_to_come_again_is_busy(
         """
     ).fetchall()
     assert {name: found for name, _, found in attempts} == expected
+    waits = """
+        select distinct a.asked_until >= a.finished_at + '3000 seconds'
+        from rdq.attempt a join rdq.task t on t.id = a.task_id where t.dedupe_key ~ 'RetryInfo'
+        """
+    assert db.execute(waits).fetchall() == [(True,)]
     # A fault of the worker itself would pass for a doubtful call.
     assert [name for name, kind, _ in attempts if kind.startswith("java.lang.")] == []

@@ -1,6 +1,6 @@
 begin;
 \ir ../../helpers/patience.psql
-select plan(26);
+select plan(31);
 
 select is(pg_temp.to_the_end(pg_temp.new_task(), failure), ends, name)
 from (
@@ -24,6 +24,24 @@ from (
     ('not by a detail that looks like one', '{"detail": ["rdq_busy", "rdq_progress"]}', 'AMBIGUOUS after 5')
 ) t (name, failure, ends);
 
+select is(
+  array(select n from generate_series(200, 599) n where rdq._says_busy(jsonb_build_object('reply', n))),
+  array(select generate_series(400, 499)), 'every 4xx of SMTP is busy, and no other reply'
+);
+select is_empty($$
+  select code, status
+  from (
+    values
+      ('throttlingException', null, true), ('THROTTLING', 400, true), ('serviceUnavailableException', null, true),
+      ('overloaded_error', null, true), ('overloaded_error', 500, false), ('api_error', null, false),
+      ('TransactionConflictException', 400, true), ('TransactionConflict', 400, true),
+      ('TransactionCanceledException', 400, false), ('ConditionalCheckFailed', 400, false),
+      ('idempotency_key_in_use', 409, true), ('53300', null, true), ('57P03', null, true), ('53300', 400, false),
+      ('ER_CON_COUNT_ERROR', null, true), ('57P01', null, false), ('08006', null, false), ('28P01', null, false)
+  ) t (code, status, is_busy)
+  where (rdq._says_busy(jsonb_build_object('status', status, 'codes', array[code])) is true) <> is_busy
+$$, 'a code is busy if its service has refused for now');
+
 select pg_temp.new_task() as id \gset
 select from pg_temp.attempt(:'id', '{"raised": [[{"status": 429}]], "detail": {"order": 7}}');
 select is((select error_class from rdq.history(:'id')), 'AMBIGUOUS', 'the class stays');
@@ -46,12 +64,18 @@ select is(
   '3 hours', 'a service may name the date on which to come again'
 );
 
+\set key_in_use '{"type": "E", "raised": [[{"status": 409, "codes": ["idempotency_key_in_use"]}]]}'
+select pg_temp.new_task() as id \gset
+select is(pg_temp.to_the_end(:'id', :'key_in_use'), 'EXHAUSTED after 8', 'a key that is in use is busy');
+select ok(rdq._may_have_happened(d), 'but the request that uses it may succeed') from rdq.dead d where d.task_id = :'id';
+
 select from rdq.alter_queue('q', '{"error_rules": [{"match": "E", "class": "AMBIGUOUS"}]}');
 select is(pg_temp.to_the_end(pg_temp.new_task(), 'busy'), 'AMBIGUOUS after 5', 'a rule has named the class');
 select from rdq.alter_queue('q', '{"error_rules": null, "ambiguous_attempts": 4}');
 select is(pg_temp.to_the_end(pg_temp.new_task(), 'busy'), 'AMBIGUOUS after 4', 'a lowered limit counts every failure');
 select from rdq.alter_queue('q', '{"ambiguous_attempts": 1}');
 select is(pg_temp.to_the_end(pg_temp.new_task(), 'busy'), 'AMBIGUOUS after 1', 'and 1 repeats nothing');
+select is(pg_temp.to_the_end(pg_temp.new_task(), :'key_in_use'), 'AMBIGUOUS after 1', 'whatever the code');
 
 select * from finish();
 rollback;

@@ -1,13 +1,47 @@
 begin;
 \ir ../../helpers/patience.psql
-select plan(18);
+select plan(19);
 
-select is(pg_temp.to_the_end(pg_temp.new_task(), ending, advances => true), ends, ending || ' with a new value each time')
+-- Gives a task 990 attempts with progress, faster than it could have them.
+create function pg_temp.worn(id uuid, ending text) returns uuid
+language plpgsql
+as $$
+begin
+  perform pg_temp.attempt(id, ending, '0');
+  insert into rdq.attempt
+  select copied.*
+  from (select a from rdq.attempt a where a.task_id = id order by a.attempt_no desc limit 1) last,
+    generate_series((last.a).attempt_no + 1, 990) n,
+    jsonb_populate_record(last.a, jsonb_build_object('attempt_no', n)) copied;
+  return id;
+end
+$$;
+
+create function pg_temp.import(pages integer, fails_every integer) returns text
+language plpgsql
+as $$
+declare
+  id constant uuid := pg_temp.new_task();
+begin
+  for page in fails_every .. pages by fails_every loop
+    perform pg_temp.attempt(id, 'timeout', to_jsonb(page - 1));
+  end loop;
+  perform clock.skip('61 seconds');
+  perform rdq.report(array[c.task_id], array[c.claim_token], array[null::jsonb]) from rdq.claim('{q}', 'tester') c;
+  return format('%s after %s', pg_temp.status_of(id), (select count(*) from rdq.attempt a where a.task_id = id));
+end
+$$;
+
+select is(pg_temp.import(20000, fails_every => 100), 'SUCCEEDED after 201', 'an import ends, though 1 % of its pages fail once');
+
+select is(
+  pg_temp.to_the_end(pg_temp.worn(pg_temp.new_task(), ending), ending, advances => true), ends,
+  ending || ' with a new value each time'
+)
 from (
-  values
-    ('timeout', 'AMBIGUOUS after 49'), ('down', 'EXHAUSTED after 79'), ('crash', 'VANISHED after 29'),
-    ('release', 'UNROUTABLE after 107')
+  values ('timeout', 'AMBIGUOUS after 1004'), ('down', 'EXHAUSTED after 1007'), ('release', 'UNROUTABLE after 1017')
 ) t (ending, ends);
+select is(pg_temp.to_the_end(pg_temp.new_task(), 'crash', advances => true), 'VANISHED after 29', 'crashes end it sooner');
 
 select pg_temp.new_task() as id \gset
 select from pg_temp.attempt(:'id', 'timeout', '"fetched"', '"charging"');
@@ -24,7 +58,10 @@ select is(
 );
 select matches((select summary from rdq.why(:'id') where code = 'backoff'),
   'it is tried 4 times more before it dies[.] Progress has restarted .* had 5 in all[.]$', 'why gives both counts');
-select is(pg_temp.to_the_end(:'id', 'timeout', advances => true), 'AMBIGUOUS after 49', 'the bound counts the whole life');
+select is(
+  pg_temp.to_the_end(pg_temp.worn(:'id', 'timeout'), 'timeout', advances => true), 'AMBIGUOUS after 1004',
+  'the bound counts the whole life'
+);
 select matches((select summary from rdq.why(:'id') where code = 'dead'), 'progress has stopped counting', 'and why says so');
 
 select rdq.submit('q', 'h', 'x'::text, error => '{"type": "E"}') as id \gset

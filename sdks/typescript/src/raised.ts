@@ -1,6 +1,6 @@
 // Reads what one error says of the other side. From that, the database decides whether it was merely busy.
 
-import { CODE, codesOf, statusOf } from "./hints.js";
+import { CODE, codesOf, pushbackOf, statusOf, trailersOf } from "./hints.js";
 
 /** A link of a failure's `raised`. */
 export interface Sign {
@@ -18,8 +18,11 @@ interface LibraryError {
   name?: unknown;
   /** Nodemailer names the command that was refused. */
   command?: unknown;
-  /** The trailers of gRPC. */
-  metadata?: { getMap?: () => Record<string, unknown> };
+  code?: unknown;
+  /** Anthropic's, which is all that an error in a stream has. */
+  type?: unknown;
+  /** DynamoDB has one for each item of a transaction. */
+  CancellationReasons?: unknown;
 }
 
 /** How grpc-js says that a call has found no connection. `UNAVAILABLE` alone can come after the method has run. */
@@ -32,9 +35,9 @@ export function signsOf(error: LibraryError): Sign[] {
   try {
     const status = statusOf(error);
     if ("responseCode" in error && typeof error.command === "string") return status ? [{ reply: status }] : [];
-    // AWS throttles with a 400, and names the error after its code. A vendor's own code, such as 40001, is no SQLSTATE.
-    if (status) return [{ status, codes: typeof error.name === "string" && CODE.test(error.name) ? [error.name] : [] }];
-    const codes = codesOf(error);
+    if (status) return [{ status, codes: serviceCodes(error, [error.name, error.code]) }];
+    // AWS names an error after its code, also in a stream, where it has no status.
+    const codes = [...codesOf(error), ...serviceCodes(error, "$fault" in error ? [error.name] : [])];
     return codes.length ? [{ codes, busy: isBusyGrpc(error) || undefined }] : [];
   } catch {
     // A getter that throws costs only the sign.
@@ -42,11 +45,17 @@ export function signsOf(error: LibraryError): Sign[] {
   }
 }
 
-function isBusyGrpc({ message, metadata }: LibraryError): boolean {
-  const trailers = metadata?.getMap?.();
+/** Returns the codes with which a vendor says more than with its status. AWS, for one, throttles with a 400. */
+function serviceCodes({ type, CancellationReasons: reasons }: LibraryError, own: unknown[]): string[] {
+  const found = [...own, type, ...(Array.isArray(reasons) ? reasons.map((reason) => reason?.Code) : [])];
+  return [...new Set(found)].filter((code): code is string => typeof code === "string" && CODE.test(code));
+}
+
+function isBusyGrpc(error: LibraryError): boolean {
+  const { message } = error;
+  const trailers = trailersOf(error);
   if (!trailers || GRPC_IN_DOUBT.test(message)) return false;
-  // A negative pushback asks not to come again.
-  if (/^\d+$/.test(String(trailers["grpc-retry-pushback-ms"]))) return true;
+  if ((pushbackOf(error) ?? -1) >= 0) return true;
   // With trailers, a server has answered, and passed on the failure of a call of its own.
   return GRPC_UNCONNECTED.test(message) && Object.keys(trailers).length === 0;
 }

@@ -14,6 +14,7 @@ from standardwebhooks import Webhook
 
 from rdq_runner.callbacks import grpc_calls
 from tests.runner.callbacks.conftest import SECRET
+from tests.sdks.failing_servers import retry_info
 from tests.support.commands import ROOT
 from tests.support.runners import RunnerProcess
 from tests.support.waiting import LONGEST_SECONDS, wait_until
@@ -74,6 +75,8 @@ class Service:
             context.set_trailing_metadata([("stack", "x" * int(pushback))])
         elif word == "packed":
             context.set_compression(grpc.Compression.Gzip)
+        elif pushback.endswith("s"):
+            context.set_trailing_metadata([retry_info(word, float(pushback[:-1]))])
         elif pushback:
             context.set_trailing_metadata([("grpc-retry-pushback-ms", pushback)])
         if CLASSES.get(word):
@@ -156,6 +159,27 @@ def test_a_pushback_is_the_delay_and_a_negative_one_ends_the_retries(queue, star
         queue.wait_for("DEAD", task_id := queue.send(answer))
         assert [one.error_class for one in queue.history(task_id)] == ["PERMANENT"]
     queue.wait_for("SUCCEEDED", queue.send("OK -1"))
+
+
+def test_a_retry_info_is_a_pushback(queue, start, service):
+    queue.alter(max_attempts=5, backoff_base=1, backoff_cap="2 hours", jitter=0)
+    start()
+    for code, seconds in (("RESOURCE_EXHAUSTED", 3000), ("UNAVAILABLE", 900.5), ("ABORTED", 86400)):
+        task_id = queue.send(f"{code} {seconds}s")
+        assert kind(first(queue, task_id)) == (f"grpc.{code}", "TRANSIENT")
+        asked = "select asked_until - finished_at from rdq.attempt where task_id = %s"
+        [wait] = queue.db.execute(asked, [task_id]).fetchone()
+        assert wait.total_seconds() == pytest.approx(seconds, abs=60)
+    assert kind(first(queue, queue.send("INTERNAL 3000s"))) == ("grpc.INTERNAL", "AMBIGUOUS")
+    assert kind(first(queue, queue.send("UNAVAILABLE 0s"))) == ("grpc.UNAVAILABLE", "TRANSIENT")
+
+
+def test_a_request_above_the_limit_of_its_receiver_is_permanent(queue, start, service):
+    queue.alter(max_attempts=5, max_payload_bytes=2**23)
+    start()
+    queue.wait_for("DEAD", task_id := queue.send("x" * (2**22 + 1)))
+    assert [*map(kind, queue.history(task_id))] == [("grpc.RESOURCE_EXHAUSTED", "PERMANENT")]
+    assert not service.requests
 
 
 def test_the_pushback_of_an_overloaded_service_holds_its_lane(queue, start, service):

@@ -19,7 +19,8 @@ LOST = 0
         ([504, 503, 409, 200], "SUCCEEDED"),
         ([LOST, *[409] * 25, 200], "SUCCEEDED"),
         ([409], "DEAD"),
-        ([503, 409], "DEAD"),
+        ([503, 409, 200], "SUCCEEDED"),
+        ([429, 409], "DEAD"),
     ],
 )
 def test_a_conflict_is_retried_only_after_an_attempt_of_unknown_outcome(

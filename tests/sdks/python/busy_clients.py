@@ -56,6 +56,7 @@ async def with_grpc_aio(url, seconds, **_):
 def with_django(url, sql, **_):
     place = urlsplit(url)
     database = {"ENGINE": "django.db.backends.postgresql", "NAME": place.path[1:]}
+    database |= {"HOST": place.hostname, "PORT": place.port} if not sql else {}
     connection = django.db.ConnectionHandler({"default": database})["default"]
     try:
         connection.cursor().execute(sql)

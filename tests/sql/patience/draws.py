@@ -114,7 +114,7 @@ def steps(seed: int, life: int = 0) -> Iterator[Step]:
     ends = [*usual * (60 // len(usual)), *[*FAILURES, End.CRASH, End.RELEASE, End.SNOOZE] * 2]
     ends += random.choice([[], [], [End.PERMANENT], [End.SNOOZE] * 20])
     advances = random.choice([0, 0, 0.2, 0.5, 1])
-    stalls_at = random.choice([3, 6, 12, 40, 1000])
+    stalls_at = random.choice([3, 6, 12, 40, 80])
     for number in count():
         is_advancing = number < stalls_at and random.random() < advances
         idle = Save.NOTHING if number >= stalls_at or random.random() < 0.5 else None

@@ -14,6 +14,8 @@ Settings = dict[str, Any]
 MAX_SNOOZES = 1000
 RESTARTS_WITHIN = 9
 """Progress counts while a life has had no more than so many times each limit."""
+ALWAYS_ALLOWED = 1000
+"""Or no more than so many runs and releases, if that is more."""
 
 
 class End(StrEnum):
@@ -69,8 +71,18 @@ class Policy:
     @property
     def most_attempts(self) -> int:
         """No life has more attempts than this, beside its snoozes."""
-        limits = self.max_attempts + max(self.max_releases, DEFAULT.max_releases)
-        return (RESTARTS_WITHIN + 1) * limits
+        bounds = self.bounds_of_progress
+        return bounds["runs"] + bounds["releases"] + self.max_attempts + self.max_releases
+
+    @property
+    def bounds_of_progress(self) -> dict[str, int]:
+        return {
+            "runs": max(RESTARTS_WITHIN * self.max_attempts, ALWAYS_ALLOWED),
+            "ambiguous": max(RESTARTS_WITHIN * self.ambiguous_attempts, ALWAYS_ALLOWED),
+            "releases": max(RESTARTS_WITHIN * self.max_releases, ALWAYS_ALLOWED),
+            "crashes": RESTARTS_WITHIN * self.vanish_limit,
+            "snoozes": RESTARTS_WITHIN * MAX_SNOOZES,
+        }
 
 
 DEFAULT = Policy()
@@ -174,14 +186,9 @@ class Life:
 
     @property
     def progress_counts(self) -> bool:
-        limits = {
-            "runs": self.policy.max_attempts,
-            "ambiguous": self.policy.ambiguous_attempts,
-            "crashes": self.policy.vanish_limit,
-            "releases": max(self.policy.max_releases, DEFAULT.max_releases),
-            "snoozes": MAX_SNOOZES,
-        }
-        return all(self.total[name] <= RESTARTS_WITHIN * limit for name, limit in limits.items())
+        return all(
+            self.total[name] <= most for name, most in self.policy.bounds_of_progress.items()
+        )
 
     def may_resend(self) -> bool:
         """Whether an ambiguous failure without progress would be retried."""

@@ -42,7 +42,7 @@ begin
   end loop;
 end
 $$"""
-COPY_SNOOZE = """
+COPY_FIRST = """
 insert into rdq.attempt
 select copied.* from rdq.attempt a, generate_series(2, %s + 1) n, jsonb_populate_record(
   a, jsonb_build_object('attempt_no', n, 'detail', a.detail || jsonb_build_object('snoozes', n))
@@ -144,9 +144,9 @@ class Stage:
             "select value from rdq.saved_value where kind = 'checkpoint'"
         )
 
-    def copy_first_snooze(self, times: int) -> None:
-        """Write the history of a task that has snoozed often, faster than it could."""
-        self.db.execute(COPY_SNOOZE, [times])
+    def copy_first_attempt(self, times: int) -> None:
+        """Write the history of a task that has ended alike many times, faster than it could."""
+        self.db.execute(COPY_FIRST, [times])
 
     def redrive(self) -> None:
         self.rows("select rdq.redrive(%s)", self.id)

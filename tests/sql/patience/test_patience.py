@@ -10,7 +10,7 @@ import pytest
 from proof.outages.databases import Databases
 from tests.conftest import Connection
 from tests.sql.patience.draws import VALUES, Draw, Save, Step, draw, steps
-from tests.sql.patience.model import MAX_SNOOZES, End, Life, Policy
+from tests.sql.patience.model import ALWAYS_ALLOWED, MAX_SNOOZES, End, Life, Policy
 from tests.sql.patience.seeds import seeds, telling
 from tests.sql.patience.stage import FAILURES, Stage
 
@@ -148,16 +148,25 @@ def test_only_a_checkpoint_that_ends_otherwise_than_it_began_is_progress(db: Con
 @pytest.mark.parametrize(
     ("queue", "end", "attempts", "reason"),
     [
-        ({"max_attempts": 4}, End.BUSY, 9 * 4 + 3, "EXHAUSTED"),
-        ({}, End.AMBIGUOUS, 9 * 5 + 4, "AMBIGUOUS"),
+        ({"max_attempts": 4}, End.BUSY, 1000 + 3, "EXHAUSTED"),
+        ({}, End.AMBIGUOUS, 1000 + 4, "AMBIGUOUS"),
+        ({"max_attempts": 200, "ambiguous_attempts": 5}, End.AMBIGUOUS, 1000 + 4, "AMBIGUOUS"),
+        ({"max_attempts": 112, "backoff_base": 0}, End.TRANSIENT, 9 * 112 + 111, "EXHAUSTED"),
         ({"vanish_limit": 4}, End.CRASH, 9 * 4 + 3, "VANISHED"),
-        ({"max_attempts": 2, "max_releases": 1}, End.RELEASE, 9 * 10 + 2, "UNROUTABLE"),
+        ({"max_attempts": 2, "max_releases": 1}, End.RELEASE, 1000 + 2, "UNROUTABLE"),
     ],
 )
-def test_a_task_that_always_saves_something_new_ends_after_nine_times_a_limit(
+def test_a_task_that_always_saves_something_new_ends_soon_after_the_bound_of_progress(
     db: Connection, queue: dict[str, int], end: End, attempts: int, reason: str
 ) -> None:
-    life = follow(db, Draw(queue, submitted=End.TRANSIENT), repeat(Step(end, Save.NEW)))
+    drawn, step = Draw(queue), Step(end, Save.NEW)
+    stage, life = Stage(db, drawn), Life(drawn.policy)
+    live(stage, drawn, life, [step], is_first=True)
+    copies = 0 if end == End.CRASH else ALWAYS_ALLOWED - 3
+    stage.copy_first_attempt(copies)
+    for _ in range(copies):
+        life.end(end, has_progress=True)
+    live(stage, drawn, life, repeat(step), is_first=True)
     assert (life.total["runs"] + life.total["releases"], life.dead_reason) == (attempts, reason)
 
 
@@ -212,7 +221,7 @@ def test_progress_stops_counting_after_nine_thousand_snoozes(db: Connection) -> 
     stage, life = Stage(db, Draw()), Life(Policy())
     snooze(stage, life, 1, advances=True)
     copies = 9 * MAX_SNOOZES - 2
-    stage.copy_first_snooze(copies)
+    stage.copy_first_attempt(copies)
     for _ in range(copies):
         life.end(End.SNOOZE, has_progress=True)
     for left in (MAX_SNOOZES - 1, MAX_SNOOZES - 2):

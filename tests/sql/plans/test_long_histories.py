@@ -28,6 +28,17 @@ from (select * from rdq.attempt order by attempt_no desc limit 1) a,
   jsonb_populate_record(a::rdq.attempt,
     jsonb_build_object('attempt_no', n, 'detail', jsonb_build_object('snoozes', n))) copy
 """
+ADVANCE = """
+select rdq.fail(c.task_id, c.claim_token, 'Timeout', repeat('x', 900))
+from rdq.claim('{q}', 'w') c, rdq.save_checkpoint(c.task_id, c.claim_token, to_jsonb(c.attempt_no))
+"""
+MORE_ADVANCES = """
+insert into rdq.attempt
+select copy.*
+from (select * from rdq.attempt order by attempt_no desc limit 1) a,
+  generate_series(a.attempt_no + 1, a.attempt_no + 864) n,
+  jsonb_populate_record(a::rdq.attempt, jsonb_build_object('attempt_no', n)) copy
+"""
 
 
 def test_attempt_6500_touches_as_few_pages_as_attempt_50(db: psycopg.Connection[Any]) -> None:
@@ -50,6 +61,17 @@ def test_snooze_900_touches_as_few_pages_as_snooze_40(db: psycopg.Connection[Any
     assert late < 1.5 * early, (early, late)
     counted = "select max((detail -> 'snoozes')::integer) from rdq.attempt"
     assert db.execute(counted).fetchall() == [(928,)]
+
+
+def test_progress_990_touches_as_few_pages_as_progress_40(db: psycopg.Connection[Any]) -> None:
+    db.execute("""select rdq.create_queue('q', '{"backoff_base": 0}')""")
+    db.execute("select rdq.submit('q', 'h', 'x')")
+    pages.stop_autovacuum(db)
+    early = cost(db, ADVANCE)
+    db.execute(MORE_ADVANCES)
+    late = cost(db, ADVANCE)
+    assert late < 1.5 * early, (early, late)
+    assert db.execute("select status, attempt_count from rdq.tasks").fetchall() == [("PENDING", 1)]
 
 
 def cost(db: psycopg.Connection[Any], attempt: str) -> int:
