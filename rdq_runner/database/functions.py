@@ -21,8 +21,8 @@ from rdq_runner.database.rows import (
     Claim,
     Endpoint,
     Finding,
+    KeptBan,
     LaneStats,
-    LeftOverPolicy,
     QueueStats,
     RefusedQueue,
     ReportResult,
@@ -359,8 +359,8 @@ class Functions:
         queues: Sequence[str] | None,
         policies: Mapping[str, object],
         on_notice: Callable[[psycopg.errors.Diagnostic], None],
-    ) -> list[LeftOverPolicy]:
-        """Store the policy of each handler in the queues. An empty one removes nothing."""
+    ) -> list[KeptBan]:
+        """Replace the policy of each handler in the queues; return the bans that are kept."""
         self._connection.add_notice_handler(on_notice)
         try:
             return self._rows(
@@ -369,7 +369,7 @@ class Functions:
                 from rdq.declare_policies(queues => %s::text[], policies => %s::text::jsonb)
                 """,
                 [queues, json.dumps(policies)],
-                class_row(LeftOverPolicy),
+                class_row(KeptBan),
             )
         finally:
             self._connection.remove_notice_handler(on_notice)

@@ -110,8 +110,8 @@ class Endpoint:
 
 
 @dataclass(frozen=True, slots=True)
-class LeftOverPolicy:
-    """A policy that other code has declared for a handler, which has none in this runner.
+class KeptBan:
+    """A ban on repeats that other code has declared for a handler, and that this runner lacks.
 
     :param policy: as the text of JSON.
     :param remedy: the statement that removes it.

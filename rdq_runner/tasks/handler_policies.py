@@ -31,8 +31,9 @@ class HandlerPolicy(TypedDict, total=False):
     - `jitter`: by what fraction a delay varies.
 
     A runner declares the policy in the database before it claims, for each queue that it serves. If
-    a value is wrong, it does not start. The queue's setting ``handlers`` overrules the code, and a
-    task's own ``max_attempts`` overrules both.
+    a value is wrong, it does not start. That replaces what earlier code has declared, except that
+    an `ambiguous_attempts` or `vanish_limit` of 1 stays until code gives another value. The queue's
+    setting ``handlers`` overrules the code, and a task's own ``max_attempts`` overrules both.
     """
 
     max_attempts: int | None

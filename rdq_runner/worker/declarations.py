@@ -1,17 +1,36 @@
 """Declares the policies of a runner's handlers in each queue, before its first claim there.
 
 It does so only once. If a runner declared again after a reconnect, an old one would undo a deploy.
+The database keeps the policies of a dropped queue, so one that is created again needs no call.
 """
 
 import logging
+import time
 from collections.abc import Sequence
+from typing import Final
 
 import psycopg
 
+from rdq_runner.database.configuration_errors import Misconfigured, Mistake
 from rdq_runner.database.functions import Functions
 from rdq_runner.handlers import Handlers
 from rdq_runner.tasks.handler_policies import policy_document
 from rdq_runner.text.logs import log
+
+# A queue that was gone for this long counts as new. The database keeps its policies for longer.
+_FORGET_SECONDS: Final = 24 * 3600
+
+_CANCELLED: Final = Mistake(
+    "policies are not declared",
+    "The database has cancelled the call that stores the policies of the handlers, and no task is"
+    " claimed without them. If that repeats, raise statement_timeout for the runner's role.",
+)
+
+
+class _Cancelled(Misconfigured, psycopg.errors.QueryCanceled):
+    """The call was cancelled, so it is worth another try."""
+
+    _defined_in = __name__
 
 
 class Declarations:
@@ -22,11 +41,13 @@ class Declarations:
 
     def __init__(self, handlers: Handlers) -> None:
         self._policies = {
-            each.name: policy_document(each.name, each.policy) for each in handlers.registrations()
+            each.name: policy_document(each.name, each.policy)
+            | ({"queue": each.queue} if each.queue else {})
+            for each in handlers.registrations()
         }
-        self._has_policy = any(self._policies.values())
+        self._has_policy = any(each.policy for each in handlers.registrations())
         self._has_declared = False
-        self._queues: set[str] = set()
+        self._seen_at: dict[str, float] = {}
 
     def declare(self, rdq: Functions, queues: Sequence[str] | None) -> Sequence[str] | None:
         """Declare in those of the queues that are new; return the queues to claim from.
@@ -37,20 +58,25 @@ class Declarations:
         """
         if queues is None and self._has_policy:
             queues = [*rdq.policies(None)]
-        new = [queue for queue in queues or () if queue not in self._queues]
+        new = [queue for queue in queues or () if queue not in self._seen_at]
         # The first call is made even without a queue, so that a wrong value ends the start.
         if self._policies and (new or not self._has_declared):
             self._send(rdq, new or None)
         self._has_declared = True
-        # A queue that is left out may have been dropped, together with its policies.
-        self._queues = {*(queues or ())}
+        now = time.monotonic()
+        recent = {queue: at for queue, at in self._seen_at.items() if now - at < _FORGET_SECONDS}
+        self._seen_at = recent | dict.fromkeys(queues or (), now)
         return queues
 
     def _send(self, rdq: Functions, queues: Sequence[str] | None) -> None:
-        for each in rdq.declare_policies(queues, self._policies, _log_notice):
+        try:
+            bans = rdq.declare_policies(queues, self._policies, _log_notice)
+        except psycopg.errors.QueryCanceled as error:
+            raise _Cancelled.by(_CANCELLED, error) from error
+        for each in bans:
             log(
                 logging.WARNING,
-                "the database has a policy that the code lacks",
+                "the database keeps a ban on repeats that the code lacks",
                 queue=each.queue,
                 handler=each.handler,
                 policy=each.policy,

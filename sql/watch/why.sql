@@ -2,6 +2,7 @@
 --
 --   why_live.sql       the reasons of a task that waits or runs
 --   why_budget.sql     how many attempts it has left, as a fact of one of those
+--   why_limits.sql     where its limits come from, as a fact of the first reason
 --   why_ended.sql      those of one that has succeeded or died
 --   why_recovery.sql   what recovery, or a person's run, will do with it
 --   why_workers.sql    whether anybody would run it
@@ -33,7 +34,8 @@ declare
   may_be_redriven constant text[] := '{dead,parked,cancelled,withdrawn,archived,deadline,exhausted}';
 begin
   return query
-  select r.code, w.summary, nullif(r.earliest, 'infinity'), w.advice, w.actions, d.detail
+  select
+    r.code, w.summary || rdq._limit_words(d.detail -> 'limits'), nullif(r.earliest, 'infinity'), w.advice, w.actions, d.detail
   from (
     select r.*, max(r.not_before) over () as earliest,
       bool_or(true) filter (where r.code in ('no_runner', 'no_intake')) over () as unserved
@@ -43,7 +45,7 @@ begin
     r.facts || rdq._budget_facts(task, r.code) || jsonb_build_object(
       'kind', r.kind, 'lane', task.lane,
       'has_checkpoint', case when r.code = any (may_be_redriven) then nullif(rdq._has_checkpoint(task.id), false) end
-    )
+    ) || case when r.ordinality = 1 and r.code not in ('succeeded', 'presumed') then rdq._limit_facts(task) else '{}' end
   ) d (detail)
   cross join lateral rdq._explain(r.code, r.kind, names || d.detail || jsonb_build_object('unserved', r.unserved)) w
   order by r.ordinality;
@@ -65,6 +67,10 @@ decisive one first. Of the limits of its lane, only the first that applies is sh
   The codes `scheduled`, `backoff`, `ready`, `running`, `claimed_ahead` and `dead` have a `budget`: the `attempt_count` so
   far, the columns of `rdq.attempt_limit`, and as `life_attempts` all attempts since the last redrive.
   `has_checkpoint` says that a redrive would go on from a checkpoint.
+  Unless the task has succeeded, the first row has its `limits`: `max_attempts`, `ambiguous_attempts`, `vanish_limit`,
+  and the settings of its delays that are not the queue''s. Each has a `value` and a `source`, which is `task`,
+  `handlers`, `code`, `kept` (a ban on repeats from earlier code) or `queue`. `implied_by` names another value of that
+  source from which it follows. The summary says the same, unless all are the queue''s.
 
 A `PENDING` task has the causes of `rdq.why_waiting` as its codes. The others are these, and more may be added:
 

@@ -265,6 +265,12 @@ select rdq.submit('parcels', 'h', 'x', dedupe_key => 'k');
 select rdq.fail(task_id, claim_token, 'Down', error_class => 'TRANSIENT') from rdq.claim('{parcels}', 'w');
 \endif
 
+select to_regproc('rdq.declare_policies') is not null as has_policies \gset
+\if :has_policies
+select rdq.create_queue('charges');
+select from rdq.declare_policies('{charges}', '{"charge": {"ambiguous_attempts": 1, "max_attempts": 20}}');
+\endif
+
 -- This comes last, because a tick would delete it.
 \if :has_stacks
 insert into rdq.loose_stack select gen_random_uuid(), key from rdq.stack;

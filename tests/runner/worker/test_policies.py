@@ -25,7 +25,7 @@ from tests.support.runners import Run, RunnerProcess, Start
 from tests.support.waiting import wait_until
 
 OFTEN = Tuning(tick_seconds=0.05)
-LEFT_OVER = "the database has a policy that the code lacks"
+KEPT = "the database keeps a ban on repeats that the code lacks"
 
 
 def with_policy(**policy: Any) -> Handlers:
@@ -160,11 +160,12 @@ def test_a_runner_of_all_queues_claims_from_a_new_one_only_after_it_has_declared
     wait_until(lambda: declared(db, "newer"))
 
 
-def test_a_queue_that_is_dropped_and_created_again_gets_the_policy_again(
-    queue: Queue, start: Start
+def test_a_queue_that_is_dropped_and_created_again_has_the_policy_of_the_last_deploy(
+    database: str, queue: Queue, start: Start
 ) -> None:
-    runner = start(handlers=with_policy(max_attempts=2), tuning=OFTEN)
+    runner = start(handlers=with_policy(max_attempts=3), tuning=OFTEN)
     wait_until(lambda: not runner.health.readiness_problems())  # a missing queue ends a start
+    work(database, with_policy(max_attempts=2))
     queue.db.execute("select rdq.drop_queue('q')")
     wait_until(lambda: "queue q is not served" in runner.health.readiness_problems())
     assert attempts_until_death(Queue(queue.db)) == 2
@@ -218,16 +219,41 @@ def test_what_an_operator_sets_overrules_the_code_and_outlasts_a_deploy(
     assert attempts_until_death(queue) == 3
 
 
-def test_a_runner_without_the_policy_erases_nothing_and_says_once_how_to(
+def test_a_rollback_undoes_a_policy_but_for_a_ban_and_says_once_how_to_drop_that(
     database: str, queue: Queue, start: Start, caplog: pytest.LogCaptureFixture
 ) -> None:
-    work(database, with_policy(max_attempts=2))
+    work(database, with_policy(max_attempts=2, vanish_limit=1))
     start(handlers=with_policy(max_attempts=None), tuning=OFTEN)
-    assert attempts_until_death(queue) == 2
-    [said] = [r.rdq_fields for r in caplog.records if r.rdq_event == LEFT_OVER]
-    assert (said["queue"], said["handler"]) == ("q", "act")
-    queue.db.execute(said["hint"].partition(": ")[2])
     assert attempts_until_death(queue) == 5
+    assert declared(queue.db) == {"act": {"vanish_limit": 1}}
+    [said] = [r.rdq_fields for r in caplog.records if r.rdq_event == KEPT]
+    assert (said["queue"], said["handler"], said["policy"]) == ("q", "act", '{"vanish_limit": 1}')
+    queue.db.execute(said["hint"].partition(": ")[2])
+    assert declared(queue.db) == {}
+
+
+def test_a_handler_that_names_its_queue_is_listed_only_there(database: str, queue: Queue) -> None:
+    queue.db.execute("select rdq.create_queue('own')")
+    task = queue.submit("act")
+    work(database, with_policy(queue="own", max_attempts=1), ["q", "own"])
+    assert (declared(queue.db), declared(queue.db, "own")) == ({}, {"act": {"max_attempts": 1}})
+    assert queue.outcomes(task) == ["FAILED"]
+
+
+def test_a_runner_whose_declaration_is_cancelled_says_so_and_tries_again(
+    queue: Queue, start: Start, caplog: pytest.LogCaptureFixture
+) -> None:
+    queue.db.execute(
+        """
+        create function cancel() returns trigger language plpgsql
+        as $$ begin raise query_canceled; end $$;
+        create trigger cancel after insert on rdq.declaration execute function cancel()"""
+    )
+    runner = start(handlers=with_policy(max_attempts=2))
+    wait_until(lambda: "policies are not declared" in runner.health.readiness_problems())
+    wait_until(lambda: "statement_timeout" in caplog.text)
+    queue.db.execute("drop function cancel cascade")
+    assert attempts_until_death(queue) == 2
 
 
 def test_a_runner_logs_what_the_database_says_about_a_policy(
@@ -237,7 +263,7 @@ def test_a_runner_logs_what_the_database_says_about_a_policy(
         """
         create function object() returns trigger language plpgsql
         as $$ begin raise notice 'too many' using hint = 'Give fewer.'; return null; end $$;
-        create trigger object after insert on rdq.queue_setting execute function object()"""
+        create trigger object after insert on rdq.declaration execute function object()"""
     )
     work(database, with_policy(max_attempts=30))
     [said] = [r.rdq_fields for r in caplog.records if r.rdq_event == "notice about a policy"]

@@ -178,9 +178,10 @@ def _drop(session: CommandSession, output: Output, queue: str) -> None:
 def _drop_policy(session: CommandSession, output: Output, queue: str, handler: str) -> Exit:
     """Remove the retry policy that a handler's code has declared.
 
-    Taking a policy out of the code removes nothing. A worker that still has it declares it again
-    when it starts. Waiting tasks that have had more attempts than are then allowed become dead
-    letters. The setting 'handlers' stays; change that with 'queue alter'.
+    Use it for a ban on repeats, which outlives its code, or for a handler that no worker has any
+    more. A worker that still has the policy declares it again when it starts. Waiting tasks that
+    have had more attempts than are then allowed become dead letters. The setting 'handlers' stays;
+    change that with 'queue alter'.
 
     \b
     Example:
