@@ -380,8 +380,6 @@ func (x *exchanger) readQueues(ctx context.Context) error {
 			x.schedule.claimNow()
 		}
 	}
-	// A queue that comes back may be a new one, without the policies.
-	x.declared = slices.DeleteFunc(x.declared, func(queue string) bool { return !slices.Contains(served, queue) })
 	if x.queues = served; len(served) == 0 {
 		if x.untilIdle && x.running == 0 {
 			x.stop()

@@ -86,8 +86,9 @@ func (p policy) inSeconds(kind string) (_ policy, err error) {
 //
 //	rdq.Handle(handlers.With(rdq.MaxAttempts(20), rdq.Ladder(10*time.Second, time.Hour)), refund)
 //
-// A worker stores the policy in each of its queues before it claims, and does not start if a value is
-// wrong, as a wait between 0 and 1 ms is. A task's own MaxAttempts, and the queue's setting "handlers", overrule it.
+// Before it claims, a worker replaces the stored policy of each of its handlers, also with none. Only a
+// ban on repeats outlives its code. A worker does not start if a value is wrong, as a wait between 0 and
+// 1 ms is. A task's own MaxAttempts, and the queue's setting "handlers", overrule the policy.
 func (h *Handlers) With(options ...HandlerOption) *Handlers {
 	if h.byKind == nil {
 		h.byKind = map[string]registered{}
@@ -101,7 +102,7 @@ func (h *Handlers) With(options ...HandlerOption) *Handlers {
 }
 
 // declare stores the policies in each queue that is served and lacks them. It does so only once,
-// or an old worker that reconnects would overrule a new one.
+// or an old worker that reconnects would overrule a new one. They outlast a drop of their queue.
 func (x *exchanger) declare(ctx context.Context) error {
 	queues := slices.DeleteFunc(slices.Clone(x.queues), func(queue string) bool { return slices.Contains(x.declared, queue) })
 	if len(queues) == 0 || x.stopping() {
@@ -118,7 +119,7 @@ func (x *exchanger) declare(ctx context.Context) error {
 	return err
 }
 
-// declarePolicies logs what the database remarks, and each policy that only the database has.
+// declarePolicies logs what the database remarks, and each ban on repeats that only the database has.
 func (c *calls) declarePolicies(ctx context.Context, queues []string, policies map[string]policy) error {
 	// Texts and finite numbers cannot fail.
 	text, _ := json.Marshal(policies)
@@ -129,7 +130,7 @@ func (c *calls) declarePolicies(ctx context.Context, queues []string, policies m
 		if err := row.Scan(&queue, &handler, &stored, &remedy); err != nil {
 			return err
 		}
-		c.log.Warn("rdq: the database has a policy that this code lacks, and it still holds",
+		c.log.Warn("rdq: the database keeps a ban on repeats that this code lacks",
 			"queue", queue, "handler", handler, "policy", stored, "to_remove_it", remedy)
 		return nil
 	}, "select queue, handler, policy::text, remedy from rdq.declare_policies($1::text[], $2::text::jsonb)", queues, string(text))

@@ -69,19 +69,20 @@ func TestAWorkerThatReconnectsDoesNotOverruleANewerOne(t *testing.T) {
 	equal(t, b.declared(b.queue), 3)
 }
 
-func TestAQueueThatIsCreatedAgainGetsThePolicies(t *testing.T) {
+func TestAQueueThatIsCreatedAgainHasTheNewestPolicies(t *testing.T) {
 	b := newBed(t)
 	old, log := b.queue+".old", make(logLines, 100)
 	rdq.Handle(b.handlers.With(rdq.MaxAttempts(2)), succeed)
 	b.exec("select rdq.create_queue($1)", old)
 	b.start(rdq.WorkerConfig{Queues: []string{old}, Logger: slog.New(slog.NewTextHandler(log, nil))})
 	b.until(func() bool { return b.declared(old) == 2 })
+	b.exec(`select rdq.declare_policies(array[$1], '{"charge": {"max_attempts": 3}}')`, old)
 	b.exec("select rdq.drop_queue($1)", old)
 	for !strings.Contains(receive(b, log), "is not served") {
 	}
 	b.exec("select rdq.create_queue($1)", old)
 	b.await(b.submit(Charge{}, &rdq.SubmitOpts{Queue: old}), rdq.StatusSucceeded)
-	equal(t, b.declared(old), 2)
+	equal(t, b.declared(old), 3)
 }
 
 func TestAWaitWithoutItsUnitIsRefusedByName(t *testing.T) {

@@ -173,12 +173,20 @@ def test_an_operators_value_outlasts_a_restart(program: Program, db: Connection)
     assert program.deaths() == {"patient": 3}
 
 
-def test_code_without_a_policy_removes_none_and_says_how(program: Program) -> None:
+def test_a_rollback_keeps_only_bans_on_repeats_and_says_how_to_drop_them(
+    program: Program,
+) -> None:
     assert "rdq.drop_policy" not in program.run("drain")
-    program.submit("fail", "patient")
+    program.submit("fail", "single", "careful")
+    log = program.run("bare")
 
-    assert program.run("bare").count("rdq.drop_policy('q', 'patient')") == 1
-    assert program.deaths() == {"patient": 20}
+    assert log.count("a ban on repeats") == 2
+    assert log.count("rdq.drop_policy('q', 'careful')") == 1
+    assert program.deaths() == {"careful": 1}
+    assert program.by_handler("select key, value from jsonb_each(rdq.declared_policies('q'))") == {
+        "careful": {"ambiguous_attempts": 1},
+        "fragile": {"vanish_limit": 1},
+    }
 
 
 def test_a_notice_of_the_declaration_is_logged(program: Program, db: Connection) -> None:

@@ -36,10 +36,11 @@ const EXCHANGE = `
 
 const SNOOZE = `select stale, dead_reason from rdq.snooze_many(${CLAIMS}, $3::interval[], $4::text[])`;
 
-// It is one statement, so that a wrong value for one queue leaves all as they are.
+// It is one statement, so that a wrong value for one queue leaves all as they are. All workers lock queues in this order.
 const DECLARE = `
   select d.queue, d.handler, d.policy, d.remedy
-  from jsonb_each($1::jsonb) q, rdq.declare_policies(array[q.key], q.value) d`;
+  from (select * from jsonb_each($1::jsonb) order by key collate "C") q
+  cross join rdq.declare_policies(array[q.key], q.value) d`;
 
 type Answer = [
   token: string | null,
@@ -174,7 +175,7 @@ export class Calls {
     if (revision < NEEDED_REVISION) throw new Error(`the schema rdq has revision ${revision}; ${advice}`);
   }
 
-  /** Stores policies. It logs what the database remarks, and each policy that only the database has. */
+  /** Stores policies. It logs what the database remarks, and each ban on repeats that only the database has. */
   async declare(policies: Policies): Promise<void> {
     const { log } = this.settings;
     this.session.onNotice = (message, hint) => log("warn", hint ? `${message}. ${hint}` : message);
@@ -182,7 +183,7 @@ export class Calls {
       .query<[string, string, string, string]>(DECLARE, [JSON.stringify(Object.fromEntries(policies))])
       .finally(() => (this.session.onNotice = ignore));
     for (const [queue, handler, policy, remedy] of rows) {
-      const finding = `The database has a policy for ${queue}/${handler} that this code lacks, and it still holds`;
+      const finding = `The database keeps a ban on repeats for ${queue}/${handler} that this code lacks`;
       log("warn", `${finding}: ${policy}. To remove it: ${remedy}`);
     }
   }

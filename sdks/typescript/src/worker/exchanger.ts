@@ -42,7 +42,7 @@ export class Exchanger {
   readonly #held = new Set<Attempt>();
   readonly #alarm = new Alarm();
   readonly #served: Set<string>;
-  /** The queues that have the policies. */
+  /** The queues that have the policies, which outlast a drop. */
   readonly #declared = new Set<string>();
   readonly #session: Session;
   readonly #calls: Calls;
@@ -386,8 +386,6 @@ export class Exchanger {
     const queues = [...this.routes.keys()];
     const refused = await this.#calls.refusedQueues(queues);
     for (const [queue, reason] of refused) {
-      // A queue that comes back may be a new one, without the policies.
-      this.#declared.delete(queue);
       if (this.#served.delete(queue))
         this.settings.log("error", `Queue ${queue} is not served until it is back: ${reason}`);
     }

@@ -78,7 +78,9 @@ def test_the_backend_does_what_djangos_manual_says(project, package):
     assert "Ran 12 tests" in project.type(f'PACKAGE={package} python -c "{run}"')
 
 
-def test_a_task_has_the_policy_of_the_backend_for_which_it_is_declared(project, database):
+def test_a_task_has_the_policy_of_the_backend_for_which_it_is_declared_until_a_rollback(
+    project, database
+):
     project.write(
         "# mysite/settings.py, at the end\n"
         "TASKS['patient'] = TASKS['default'] | {'OPTIONS': {'max_attempts': 9, 'ladder': [0]}}\n"
@@ -95,7 +97,11 @@ def test_a_task_has_the_policy_of_the_backend_for_which_it_is_declared(project, 
         assert printed.count("heard FAILED") == 1
         ends = "select status, attempt_count, rdq.declared_policies(queue) from rdq.tasks"
         [(status, attempts, declared)] = rdq.connection.execute(ends)
-    assert (status, attempts, [*declared]) == ("DEAD", 9, ["shop.tasks.sync"])
+        assert (status, attempts, [*declared]) == ("DEAD", 9, ["shop.tasks.sync"])
+
+        project.write("# mysite/settings.py, at the end\nTASKS['patient']['OPTIONS'] = {}\n")
+        project.type("python manage.py rdq run --until-idle")
+        assert rdq.connection.execute("select from rdq.handler_policies('default')").rowcount == 0
 
 
 def test_using_another_backend_gives_its_error_classes_and_refuses_its_policy(project, database):

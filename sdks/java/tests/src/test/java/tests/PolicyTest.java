@@ -171,11 +171,12 @@ class PolicyTest extends DatabaseTest {
   }
 
   @Test
-  void aPolicyThatTheCodeLacksStaysAndIsLoggedOnceWithItsRemedy() throws Throwable {
-    failing(AT_ONCE.maxAttempts(2)).runUntilIdle();
+  void aRollbackKeepsOnlyABanOnRepeatsWhichIsLoggedOnceWithItsRemedy() throws Throwable {
+    failing(AT_ONCE.maxAttempts(2).ambiguousAttempts(1)).runUntilIdle();
     UUID id = submit("raw");
     List<String> lines = Log.of(failing(Policy.create())::runUntilIdle).lines().filter(line -> line.contains("lacks")).toList();
-    assertEquals("dead after 2", fate(id));
+    assertEquals("dead after 1", fate(id));
+    assertEquals("{\"raw\": {\"ambiguous_attempts\": 1}}", declared());
     assertEquals(1, lines.size(), lines.toString());
     db.execute(lines.get(0).split("To remove it: ")[1]);
     assertEquals("{}", declared());
@@ -253,7 +254,7 @@ class PolicyTest extends DatabaseTest {
   }
 
   @Test
-  void aQueueThatIsCreatedAnewGetsItsPoliciesAgain() throws Exception {
+  void aQueueThatIsCreatedAnewHasItsPolicies() throws Exception {
     var old = TaskType.ofBytes(queue + ".old", "raw");
     db.queryForList("select rdq.create_queue(?)", old.queue());
     try (Worker worker = worker().handle(raw, FAIL).handle(old, FAIL).policy(old, AT_ONCE.maxAttempts(1)).build()) {

@@ -16,7 +16,7 @@ import rdq.internal.Json;
 
 /**
  * Tells the database the policies of a worker's code, once for each queue. If it did so again after an outage, an old process
- * could undo a newer one's. Only the exchanger uses it.
+ * could undo a newer one's. They outlast a drop of their queue. Only the exchanger uses it.
  */
 final class Declarer {
   private static final Logger LOG = LoggerFactory.getLogger(Worker.class);
@@ -56,11 +56,6 @@ final class Declarer {
     return !Collections.disjoint(pending, queues);
   }
 
-  /** Notes that a queue has gone. One that is created anew has no policies. */
-  void forget(String queue) {
-    pending.add(queue);
-  }
-
   /** Declares the policies of those of these queues that are due. */
   void declare(Set<String> queues) throws SQLException {
     var policies = new HashMap<String, Map<String, Object>>();
@@ -80,7 +75,7 @@ final class Declarer {
       LOG.warn("{}{}", notice.getMessage(), hint == null ? "" : ". " + hint);
     }
     for (Object lacking : (Object[]) row.getArray(1).getArray()) {
-      LOG.warn("The handler {}/{} keeps the policy {}, which this code lacks. To remove it: {}", (Object[]) lacking);
+      LOG.warn("The database keeps a ban on repeats for {}/{} that this code lacks: {}. To remove it: {}", (Object[]) lacking);
     }
     return null;
   }

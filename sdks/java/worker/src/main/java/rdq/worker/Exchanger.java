@@ -372,7 +372,6 @@ final class Exchanger implements Runnable {
     for (String queue : settings.queues()) {
       if (reasons.containsKey(queue) && served.remove(queue)) {
         LOG.error("Queue {} is not served until it is back: {}", queue, reasons.get(queue));
-        declarer.forget(queue);
       } else if (!reasons.containsKey(queue) && served.add(queue)) {
         LOG.info("Queue {} is served again", queue);
         schedule.claimNow();

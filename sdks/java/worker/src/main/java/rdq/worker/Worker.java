@@ -196,7 +196,8 @@ public final class Worker implements AutoCloseable {
 
     /**
      * Gives the handler of a type its own policy. The worker declares it when it starts, and the database keeps it for all
-     * workers, until one declares another. The queue's setting {@code handlers} overrules it.
+     * workers, until one starts with another or with none. Only a ban on repeats outlives its code. The queue's setting
+     * {@code handlers} overrules it.
      */
     public Builder policy(TaskType<?> type, Policy policy) {
       require(policy.settings().isEmpty()
