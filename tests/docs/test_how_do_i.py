@@ -29,8 +29,8 @@ import time
 from rdq_runner import Handlers
 
 handlers = Handlers()
-handlers.handler("quick")(lambda task: None)
-handlers.handler("endless")(lambda task: time.sleep(3600))
+handlers.handler("quick", queue="payments")(lambda task: None)
+handlers.handler("endless", queue="payments")(lambda task: time.sleep(3600))
 """
 
 
@@ -51,7 +51,7 @@ def handlers_of(section: str, **names: object) -> Handlers:
 def doing_nothing(name: str) -> Handlers:
     handlers = Handlers()
 
-    @handlers.handler(name)
+    @handlers.handler(name, queue="payments")
     def succeed(task: Task) -> None: ...
 
     return handlers

@@ -8,6 +8,7 @@ from datetime import timedelta
 from pathlib import Path
 from subprocess import PIPE, STDOUT
 from textwrap import dedent
+from types import ModuleType
 from urllib.error import HTTPError
 
 import psycopg
@@ -154,6 +155,8 @@ def test_its_tasks_from_python_and_from_sql_outlast_an_outage(bare, tmp_path, mo
     shell.type("\n".join(prepare))
 
     monkeypatch.setenv("RDQ_DSN", bare)
+    exec(handler, vars(shop := ModuleType("shop")))
+    monkeypatch.setitem(sys.modules, "shop", shop)
     exec(*blocks(PAGE, "python", PROJECT), {})
     paste(bare, *blocks(PAGE, "sql", PROJECT))
     printed = ""

@@ -59,7 +59,7 @@ def test_the_runner_of_the_guide_ends_with_status_0_although_its_task_has_died(
     tmp_path: Path, database: str, db: Connection
 ) -> None:
     write_files(PAGE, SECTION, tmp_path)
-    db.execute("select rdq.create_queue('payments')")
+    db.execute("select rdq.create_queue('payments'), rdq.create_queue('orders')")
     submit(db, "payments", "charge", {"card": "expired"})
     [command] = blocks(PAGE, "sh", "Run until idle")
     typed(command, tmp_path, RDQ_DSN=database)

@@ -8,8 +8,8 @@ from tests.support.documents import blocks
 
 
 def write_files(page: str, section: str, folder: Path) -> None:
-    """Append each piece of Python of a section to the file that its first line names."""
-    for block in blocks(page, "python", section):
+    """Append each piece of Python or TOML of a section to the file that its first line names."""
+    for block in (*blocks(page, "python", section), *blocks(page, "toml", section)):
         path = folder / block.split()[1].rstrip(",")
         path.parent.mkdir(exist_ok=True)
         with path.open("a") as file:
