@@ -33,7 +33,12 @@ RUNNING: Final = (
     "docs/operate/runbook.md",
     "docs/reference/callbacks.md",
 )
-HANDLERS: Final = "from rdq_runner import Handlers\n\nhandlers = Handlers()\n"
+HANDLERS: Final = """
+from rdq_runner import Handlers
+
+handlers = Handlers()
+handlers.handler("unused", queue="payments")(lambda task: None)
+"""
 
 
 def _scrape(port: str) -> str:
