@@ -1,6 +1,6 @@
 begin;
 \ir ../../helpers/patience.psql
-select plan(19);
+select plan(20);
 
 -- Gives a task 990 attempts with progress, faster than it could have them.
 create function pg_temp.worn(id uuid, ending text) returns uuid
@@ -42,6 +42,11 @@ from (
   values ('timeout', 'AMBIGUOUS after 1004'), ('down', 'EXHAUSTED after 1007'), ('release', 'UNROUTABLE after 1017')
 ) t (ending, ends);
 select is(pg_temp.to_the_end(pg_temp.new_task(), 'crash', advances => true), 'VANISHED after 29', 'crashes end it sooner');
+select from rdq.create_queue('patient', '{"max_attempts": 200, "ambiguous_attempts": 200, "max_releases": 200}');
+select is(
+  array(select rdq._progress_counts(rdq._queue('patient'), n, n, 0, n, 0) from unnest('{1800, 1801}'::bigint[]) n),
+  '{true, false}', 'progress counts for nine times a limit, if that is more'
+);
 
 select pg_temp.new_task() as id \gset
 select from pg_temp.attempt(:'id', 'timeout', '"fetched"', '"charging"');

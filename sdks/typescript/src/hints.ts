@@ -4,7 +4,8 @@
 import { type HttpHeaders, waitHeaders } from "./errors.js";
 
 /** One element of a failure's `hints`. */
-export type Hint = { status: number; headers: Record<string, string> } | { codes: string[]; headers?: Record<string, string> };
+export type Hint =
+  { status: number; headers: Record<string, string> } | { codes: string[]; headers?: Record<string, string> };
 
 const places = (...paths: string[]) => paths.map((path) => path.split("."));
 
@@ -65,7 +66,7 @@ export function trailersOf(error: object): Record<string, unknown> | undefined {
 /** Returns the whole seconds that a gRPC server has asked to wait, if it has. Negative ones ask not to come again. */
 export function pushbackOf(error: object): number | undefined {
   const { "grpc-retry-pushback-ms": given, "grpc-status-details-bin": details } = trailersOf(error) ?? {};
-  if (given !== undefined) return /^\d+$/.test(String(given)) ? Math.ceil(Number(given) / 1000) : -1;
+  if (typeof given === "string") return /^\d+$/.test(given) ? Math.ceil(Number(given) / 1000) : -1;
   const found = Buffer.isBuffer(details) && RETRY_INFO.exec(details.toString("latin1"));
   if (!found) return undefined;
   const seconds = Buffer.from(found[1] ?? "", "latin1").reduceRight((sum, byte) => sum * 128 + (byte % 128), 0);

@@ -47,7 +47,8 @@ export function signsOf(error: LibraryError): Sign[] {
 
 /** Returns the codes with which a vendor says more than with its status. AWS, for one, throttles with a 400. */
 function serviceCodes({ type, CancellationReasons: reasons }: LibraryError, own: unknown[]): string[] {
-  const found = [...own, type, ...(Array.isArray(reasons) ? reasons.map((reason) => reason?.Code) : [])];
+  const codeOf = (reason?: { Code?: unknown } | null) => reason?.Code;
+  const found = [...own, type, ...(Array.isArray(reasons) ? reasons.map(codeOf) : [])];
   return [...new Set(found)].filter((code): code is string => typeof code === "string" && CODE.test(code));
 }
 

@@ -151,7 +151,6 @@ def test_only_a_checkpoint_that_ends_otherwise_than_it_began_is_progress(db: Con
         ({"max_attempts": 4}, End.BUSY, 1000 + 3, "EXHAUSTED"),
         ({}, End.AMBIGUOUS, 1000 + 4, "AMBIGUOUS"),
         ({"max_attempts": 200, "ambiguous_attempts": 5}, End.AMBIGUOUS, 1000 + 4, "AMBIGUOUS"),
-        ({"max_attempts": 112, "backoff_base": 0}, End.TRANSIENT, 9 * 112 + 111, "EXHAUSTED"),
         ({"vanish_limit": 4}, End.CRASH, 9 * 4 + 3, "VANISHED"),
         ({"max_attempts": 2, "max_releases": 1}, End.RELEASE, 1000 + 2, "UNROUTABLE"),
     ],
