@@ -64,7 +64,9 @@ def register_tasks(handlers: Handlers) -> Handlers:
 def _error_classes(backend: Backend) -> Registration:
     """Return a handler that never runs, and has the options of a backend that class errors."""
     options = {key: backend.options[key] for key in ERROR_OPTIONS if key in backend.options}
-    (unused := Handlers()).handler("tasks", **options)(lambda _: None)
+    unused = Handlers()
+    register: Any = unused.handler("tasks", **options)
+    register(lambda _: None)
     return unused.registration("tasks")
 
 
