@@ -44,7 +44,7 @@ from (
 select is(pg_temp.to_the_end(pg_temp.new_task(), 'crash', advances => true), 'VANISHED after 29', 'crashes end it sooner');
 select from rdq.create_queue('patient', '{"max_attempts": 200, "ambiguous_attempts": 200, "max_releases": 200}');
 select is(
-  array(select rdq._progress_counts(rdq._queue('patient'), n, n, 0, n, 0) from unnest('{1800, 1801}'::bigint[]) n),
+  array(select rdq._progress_counts(rdq._queue('patient'::text), n, n, 0, n, 0) from unnest('{1800, 1801}'::bigint[]) n),
   '{true, false}', 'progress counts for nine times a limit, if that is more'
 );
 
