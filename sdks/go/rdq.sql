@@ -1964,6 +1964,20 @@ begin
   end loop;
 end
 $$;
+
+-- The policies that workers have declared, stored once for all their queues: see sql/admin/declarations.sql.
+create table if not exists rdq.declaration (
+  id uuid not null,
+  digest bytea not null,
+  primary key (id)
+);
+
+create table if not exists rdq.declared_policy (
+  handler text collate "C" not null,
+  declaration_id uuid not null,
+  policy jsonb not null,
+  primary key (declaration_id, handler)
+);
 $rdq_files$;
     execute $rdq_files$-- Citus copies: Citus has copied functions of 0.2.0 to the worker nodes, some with EXECUTE for PUBLIC.
 --
@@ -2251,6 +2265,8 @@ as $$
       ('death_count', 'death_count_by_time',
         'create index death_count_by_time on rdq.death_count (queue, last_at) where folded'),
       ('death_count', 'death_count_pkey', 'primary key (queue, folded, fingerprint, last_at, id)'),
+      ('declaration', 'declaration_pkey', 'primary key (id)'),
+      ('declared_policy', 'declared_policy_pkey', 'primary key (declaration_id, handler)'),
       ('dedupe', 'dedupe_pkey', 'primary key (queue, key_hash)'),
       ('dedupe', 'dedupe_task_id_key', 'unique (task_id)'),
       ('dedupe', 'dedupe_with_suffix',
@@ -2535,7 +2551,8 @@ as $$
     _has_calmed, _has_edited_dead, _has_healthy_peer, _has_host_triggers, _has_nothing_to_recover, _has_overdue,
     _has_passed_trial, _has_progress, _has_span, _has_time_literal, _head, _health, _hearten, _held_by, _hold_key,
     _hold_on, _hold_until_commit, _in_lane, _in_streaks, _is_behind, _is_blank, _is_busy_code, _is_callback_running,
-    _is_calm, _is_history_too_large, _is_json_document, _is_key_held, _is_left_alone, _is_left_to_holder, _is_on_trial,
+    _is_calm, _is_history_too_large, _is_json_document, _is_key_held, _is_left_alone, _is_left_to_holder,
+    _is_lock_conflict, _is_on_trial,
     _is_only_ordered, _is_paused, _is_plain_failure, _is_recovering, _is_selected, _is_stopped, _is_stuck,
     _is_ticket_locked, _is_unfit, _join, _join_live, _join_one, _join_waiting, _judge_failing, _judge_redrive,
     _judge_told, _judged, _keep_apart, _keep_gate_until, _keep_places, _keep_turns, _key_filter, _known_no_more,
@@ -2664,8 +2681,8 @@ $$;
 
 -- Marks: keys that rdq adds to the detail of an attempt, because they change how the task's attempts are counted.
 --
---   rdq_begun      true: the handler may have done a part of its work, although it was released or could not connect.
---                  That ends a task which runs once (_once_verdict).
+--   rdq_begun      true: the handler may have done a part of its work, although it was released, could not connect
+--                  or was busy (_meets_itself). That ends a task which runs once (_once_verdict).
 --   rdq_busy       true: the failure was busy (busy.sql)
 --   rdq_progress   true: the attempt saved a new checkpoint, and the counts of the budget restart with it.
 --                  "snoozes": only the count of snoozes restarts (engine/progress.sql).
@@ -5345,13 +5362,13 @@ return code like '08___' -- no connection
   or code in ('28000', '28P01') -- our own login is wrong
   or code = '57014'; -- a statement has timed out
 
--- Tells whether an error code of AWS says that it throttles us.
+-- Tells whether an error code of AWS says that it throttles us. In a stream, Bedrock begins it with a small letter.
 create or replace function rdq._is_aws_throttling_code(code text) returns boolean
 language sql immutable parallel safe
-return code in (
-  'BandwidthLimitExceeded', 'EC2ThrottledException', 'LimitExceededException', 'ProvisionedThroughputExceededException',
-  'RequestLimitExceeded', 'RequestThrottled', 'RequestThrottledException', 'SlowDown', 'ThrottledException',
-  'Throttling', 'ThrottlingException', 'TooManyRequestsException', 'PriorRequestNotComplete'
+return lower(code collate "C") in (
+  'bandwidthlimitexceeded', 'ec2throttledexception', 'limitexceededexception', 'provisionedthroughputexceededexception',
+  'requestlimitexceeded', 'requestthrottled', 'requestthrottledexception', 'slowdown', 'throttledexception',
+  'throttling', 'throttlingexception', 'toomanyrequestsexception', 'priorrequestnotcomplete'
 );
 
 -- Tells whether an error code of AWS points to a problem of the service. Most of these come with a 400, but AWS's own
@@ -5851,26 +5868,45 @@ begin
   end if;
   for place in 0 .. rdq._length_of(link -> 'codes') - 1 loop
     code := link -> 'codes' ->> place;
-    -- AWS throttles with a 400, so its codes count whatever the status. A code for a lock conflict counts only without
-    -- an HTTP status. With one, it is a vendor's own code that merely looks like a SQLSTATE.
-    if rdq._is_aws_throttling_code(code) or rdq._is_lock_conflict(code) and link ->> 'status' is null then
+    if rdq._code_says_busy(code, has_status => link ->> 'status' is not null) then
       return true;
     end if;
   end loop;
   return case
     -- After a 500, a 502 or a 504, the work may have been done.
     when jsonb_typeof(link -> 'status') = 'number' then link -> 'status' in ('429', '503', '529')
-    -- SMTP's replies for "not now" (RFC 5321, section 4.2.3).
-    when jsonb_typeof(link -> 'reply') = 'number' then link -> 'reply' in ('421', '450', '451', '452')
+    -- In SMTP, every 4xx says that the action has not occurred, and may be asked for again (RFC 5321, section 4.2.1).
+    when jsonb_typeof(link -> 'reply') = 'number' then link -> 'reply' between '400' and '499'
   end;
 end
 $$;
 
--- Tells whether a code is that of a deadlock, a serialization failure or a lock timeout: a SQLSTATE, or one of MySQL or
--- SQLite.
-create or replace function rdq._is_lock_conflict(code text) returns boolean
+-- Tells whether the code of an error says that its service is busy, in whatever case it is written.
+create or replace function rdq._code_says_busy(code text, has_status boolean) returns boolean
 language sql immutable parallel safe
-return code in ('40P01', '40001', '55P03', 'ER_LOCK_DEADLOCK', 'ER_LOCK_WAIT_TIMEOUT', 'SQLITE_BUSY');
+-- These come with a 400 or a 409.
+return rdq._is_aws_throttling_code(code) or lower(code collate "C") in (
+  -- DynamoDB: another request is writing the item; and the reasons for which it cancels a transaction.
+  'transactionconflictexception', 'transactioninprogressexception', 'replicatedwriteconflictexception',
+  'transactionconflict', 'throttlingerror', 'provisionedthroughputexceeded',
+  -- Stripe: another request with this key is running.
+  'idempotency_key_in_use'
+)
+-- Beside an HTTP status, one of these is a vendor's own code, which may merely look like a SQLSTATE.
+or not has_status and lower(code collate "C") in (
+  -- A deadlock, a serialization failure or a lock timeout, in PostgreSQL, MySQL or SQLite.
+  '40p01', '40001', '55p03', 'er_lock_deadlock', 'er_lock_wait_timeout', 'sqlite_busy',
+  -- The database admits no connection, because it has too many, or is starting or stopping.
+  '53300', '57p03', 'er_con_count_error', 'er_too_many_user_connections', 'er_user_limit_reached',
+  -- What Anthropic, OpenAI and Bedrock send for a 429, 503 or 529 once a stream has begun with a 200.
+  'overloaded_error', 'rate_limit_error', 'rate_limit_exceeded', 'serviceunavailableexception'
+);
+
+-- Tells whether a service is busy with an earlier copy of the same request, which may therefore have its effect.
+create or replace function rdq._meets_itself(failure jsonb) returns boolean
+language sql immutable parallel safe
+return failure @? '$.raised[*][*].codes[*]
+  ? (@ like_regex "^(idempotency_key_in_use|TransactionInProgressException)$" flag "i")';
 
 -- Snoozed: how to recognize a snooze in a task's history, and when a task has snoozed too often. engine/snooze.sql
 -- records the snoozes.
@@ -6806,7 +6842,8 @@ begin
   if found_queue.queue is null then
     raise sqlstate 'RD001' using
       message = format('queue %s does not exist', coalesce('"' || left(queue, 60) || '"', 'null')),
-      hint = 'Correct the name, or create the queue with rdq.create_queue. To list the queues: select queue from rdq.queues;';
+      hint = format('Correct the name, or create the queue: select rdq.create_queue(%L);', left(queue, 240))
+        || ' To list the queues: select queue from rdq.queues;';
   end if;
   return found_queue;
 end
@@ -7351,6 +7388,39 @@ begin
 end
 $$;
 
+-- Returns the policies of a worker as entries (admin/declarations.sql): checked, without nulls, and with the queue that
+-- a handler names. Refuses (RD002) anything else.
+create or replace function rdq._checked_entries(policies jsonb) returns jsonb
+language plpgsql immutable
+as $$
+declare
+  bare jsonb;
+  named jsonb;
+  checked jsonb;
+begin
+  if jsonb_typeof(policies) = 'object' then
+    select
+      jsonb_object_agg(p.key, case jsonb_typeof(p.value) when 'object' then p.value - 'queue' else p.value end),
+      jsonb_object_agg(p.key, p.value -> 'queue') filter (where p.value -> 'queue' <> 'null')
+    into bare, named
+    from jsonb_each(policies) p;
+  end if;
+  checked := rdq._checked_policies('policies', coalesce(bare, policies));
+  if exists (select from jsonb_each(named) n where jsonb_typeof(n.value) <> 'string') then
+    raise sqlstate 'RD002' using
+      message = 'the key "queue" of a policy is not a string',
+      hint = 'Give the name of the queue that the handler names, or leave the key out.';
+  end if;
+  perform rdq._check_name('queue', n.name) from (select distinct e.value from jsonb_each_text(named) e) n (name);
+  return (
+    select coalesce(jsonb_object_agg(
+      p.key, jsonb_strip_nulls(coalesce(nullif(p.value, 'null'), '{}') || jsonb_build_object('queue', named -> p.key))
+    ), '{}')
+    from jsonb_each(checked) p
+  );
+end
+$$;
+
 -- Returns the setting "handlers" after a checked change. A null removes a value, a handler, or all. Refuses (RD002) a
 -- result that is too large, because each failure in the queue reads it.
 create or replace function rdq._merged_policies(stored jsonb, change jsonb) returns jsonb
@@ -7382,7 +7452,7 @@ $$;
 --
 --   1. the task's own max_attempts
 --   2. the queue's setting "handlers", which is one row of rdq.queue_setting
---   3. what a worker has declared for the handler, in the row "handlers.NAME" (admin/handler_policies.sql)
+--   3. what a worker has declared for the handler, with the bans that are kept (admin/declarations.sql)
 --
 -- A value that was given is never cut by a default. A value of the queue that equals its default counts as one.
 -- Nothing here writes or locks. The view rdq.tasks may call no new function, and so spells out the rule for max_attempts.
@@ -7415,10 +7485,37 @@ begin
 end
 $$;
 
--- Returns the name of the row of rdq.queue_setting that has what was declared for a handler.
+-- Returns the name of a row of rdq.queue_setting: for '', the queue's list of declarations, and for a handler, its
+-- single entry (admin/declarations.sql).
 create or replace function rdq._declared_row(handler text) returns text
 language sql immutable parallel safe
 return 'handlers.' || handler;
+
+-- Returns one row with the entry that was declared for a handler in a queue; it is empty if there is none.
+create or replace function rdq._entry(queue text, handler text) returns table (entry jsonb)
+language sql stable
+-- Inlined. Reads queue_setting_pkey and declared_policy_pkey.
+as $$
+  select coalesce(
+    (
+      select s.value from rdq.queue_setting s
+      where s.queue = _entry.queue collate "C" and s.setting = rdq._declared_row(_entry.handler) collate "C"
+    ),
+    (
+      select d.policy
+      from rdq.queue_setting s
+      cross join jsonb_object_keys(s.value) l (id)
+      cross join lateral (
+        select d.policy from rdq.declared_policy d
+        where d.declaration_id = l.id::uuid and d.handler = _entry.handler collate "C"
+        limit 1
+      ) d
+      where s.queue = _entry.queue collate "C" and s.setting = rdq._declared_row('')
+      limit 1
+    ),
+    '{}'
+  )
+$$;
 
 -- Returns the values that the setting "handlers" and the code give for a handler, the nearer for each key.
 create or replace function rdq._given_policy(settings rdq.queue, handler text) returns jsonb
@@ -7434,11 +7531,9 @@ begin
     coalesce((
       select s.value -> handler from rdq.queue_setting s where s.queue = settings.queue and s.setting = 'handlers'
     ), '{}'),
-    coalesce((
-      select s.value from rdq.queue_setting s
-      where s.queue = settings.queue and s.setting = rdq._declared_row(handler) collate "C"
-    ), '{}')
-  into overruled, declared;
+    e.entry - '{queue,kept}'::text[]
+  into overruled, declared
+  from rdq._entry(settings.queue, handler) e;
   -- With a limit of 1, an operator has forbidden repeats. A deploy must not undo that.
   if settings.ambiguous_attempts = 1 and declared -> 'ambiguous_attempts' <> '1' then
     declared := declared - 'ambiguous_attempts';
@@ -7586,10 +7681,7 @@ as $$
   cross join lateral (
     select
       g.given || jsonb_strip_nulls(jsonb_build_object('max_attempts', _policy_cuts.max_attempts)) as own,
-      (
-        select s.value from rdq.queue_setting s
-        where s.queue = settings.queue and s.setting = rdq._declared_row(handler) collate "C"
-      ) as declared
+      (select e.entry from rdq._entry(settings.queue, handler) e) as declared
   ) o
   cross join lateral (
     values
@@ -7606,6 +7698,132 @@ as $$
       ('vanish_limit', 'vanish_limit', o.declared ? 'vanish_limit')
   ) c (setting, cut_by, is_cut)
   where c.is_cut and (o.own ? c.setting or c.setting = c.cut_by) and not o.own ? c.cut_by
+$$;
+
+-- Policy lists: reads the policies of many handlers at once, and says where a value comes from. Nothing here writes or
+-- locks. admin/declarations.sql explains entries, declarations and lists.
+
+-- Returns the ids of the declarations of a queue.
+create or replace function rdq._declaration_ids(queue text) returns uuid[]
+language plpgsql stable
+as $$
+begin
+  return array(
+    select jsonb_object_keys(s.value)::uuid from rdq.queue_setting s
+    where s.queue = _declaration_ids.queue collate "C" and s.setting = rdq._declared_row('')
+  );
+end
+$$;
+
+-- Returns the entries of a queue that are rows of rdq.queue_setting.
+create or replace function rdq._single_entries(queue text) returns table (handler text, entry jsonb)
+language sql stable
+-- Inlined. Reads queue_setting_pkey. The slash is the character after the dot.
+as $$
+  select substr(s.setting, length(rdq._declared_row('')) + 1), s.value
+  from rdq.queue_setting s
+  where s.queue = _single_entries.queue collate "C" and s.setting > rdq._declared_row('') and s.setting < 'handlers/'
+$$;
+
+-- Returns all entries of a queue, by handler.
+create or replace function rdq._entries(queue text) returns jsonb
+language plpgsql stable
+as $$
+declare
+  ids constant uuid[] := rdq._declaration_ids(queue);
+begin
+  return coalesce(
+    (select jsonb_object_agg(d.handler, d.policy) from rdq.declared_policy d where d.declaration_id = any (ids)), '{}'
+  ) || coalesce((select jsonb_object_agg(s.handler, s.entry) from rdq._single_entries(queue) s), '{}');
+end
+$$;
+
+-- Returns those of some queues in which a handler is listed and warned of. named is the queue that it names, or null.
+create or replace function rdq._listed_in(queues text[], named text) returns text[]
+language sql immutable
+return case when named is null then queues when named collate "C" = any (queues) then array[named] else '{}' end;
+
+-- Returns each policy of some queues once, so that nobody has to judge every handler in every queue. A row has queues
+-- whose retry settings are alike, and the handlers that were given the same there. handlers has the argument "named" of
+-- _listed_in() for each. settings and handler are one example.
+create or replace function rdq._distinct_policies(queues text[])
+returns table (alike text[], handlers jsonb, settings rdq.queue, handler text)
+language plpgsql stable
+as $$
+declare
+  entries jsonb;
+  overruled jsonb;
+begin
+  for alike in
+    select array_agg(q.queue order by q.queue)
+    from rdq.queue q
+    where q.queue = any (queues collate "C") and rdq._has_policies(array[q.queue])
+    -- All that _decide_policy() and _cuts() read.
+    group by
+      q.max_attempts, q.ambiguous_attempts, q.vanish_limit, q.backoff_base, q.backoff_factor, q.backoff_cap, q.ladder,
+      q.jitter, q.give_up_after, q.error_rules, exists (select from rdq.endpoint e where e.queue = q.queue),
+      (
+        select jsonb_object_agg(s.setting, s.value) from rdq.queue_setting s
+        where s.queue = q.queue and (s.setting = 'recover' or starts_with(s.setting, 'handlers'))
+      )
+    order by min(q.queue)
+  loop
+    settings := rdq._queue(alike[1]);
+    entries := rdq._entries(alike[1]);
+    overruled := rdq._other_settings(alike[1]) -> 'handlers';
+    for handlers, handler in
+      select
+        jsonb_object_agg(h.name, case when not overruled ? h.name then entries -> h.name -> 'queue' end),
+        min(h.name collate "C")
+      from jsonb_object_keys(entries || overruled) h (name)
+      group by (entries -> h.name) - 'queue', overruled -> h.name
+      order by 2
+    loop
+      return next;
+    end loop;
+  end loop;
+end
+$$;
+
+-- Returns each value of the policy of a task, with its source: task, handlers, code, kept or queue. If another value
+-- has raised a default or set aside a ladder, implied_by names it, and the source is that of the other.
+create or replace function rdq._policy_sources(settings rdq.queue, handler text, max_attempts integer)
+returns table (setting text, value jsonb, source text, implied_by text)
+language plpgsql stable
+as $$
+declare
+  given constant jsonb := rdq._given_policy(settings, handler);
+  own constant jsonb := given || jsonb_strip_nulls(jsonb_build_object('max_attempts', max_attempts));
+  policy constant jsonb := to_jsonb(rdq._decide_policy(settings, given, max_attempts));
+  of_queue constant jsonb := to_jsonb(settings);
+  kept constant jsonb := (select e.entry -> 'kept' from rdq._entry(settings.queue, handler) e);
+  overruled constant jsonb := (
+    select s.value -> handler from rdq.queue_setting s where s.queue = settings.queue and s.setting = 'handlers'
+  );
+  origin text;
+begin
+  foreach setting in array rdq._policy_keys() loop
+    value := policy -> setting;
+    -- As _decide_policy() has it.
+    implied_by := case
+      when own ? setting or value = of_queue -> setting then null
+      when setting in ('backoff_cap', 'ladder') then 'backoff_base'
+      when own ? 'max_attempts' then 'max_attempts'
+      when setting = 'max_attempts' and given -> 'ambiguous_attempts' = value then 'ambiguous_attempts'
+      when setting = 'max_attempts' and given -> 'vanish_limit' = value then 'vanish_limit'
+      else 'ladder'
+    end;
+    origin := coalesce(implied_by, setting);
+    source := case
+      when not own ? origin then 'queue'
+      when origin = 'max_attempts' and max_attempts is not null then 'task'
+      when overruled ? origin then 'handlers'
+      when kept ? origin then 'kept'
+      else 'code'
+    end;
+    return next;
+  end loop;
+end
 $$;
 
 -- Task: what a new task may be, and the form in which rdq.task stores it.
@@ -7857,6 +8075,17 @@ select
       select
         coalesce((
           select s.value from rdq.queue_setting s where s.queue = task.queue and s.setting = 'handlers.' || task.handler
+        ), (
+          select d.policy
+          from rdq.queue_setting s
+          cross join jsonb_object_keys(s.value) l (id)
+          cross join lateral (
+            select d.policy from rdq.declared_policy d
+            where d.declaration_id = l.id::uuid and d.handler = task.handler
+            limit 1
+          ) d
+          where s.queue = task.queue and s.setting = 'handlers.'
+          limit 1
         ), '{}') as declared,
         coalesce((
           select s.value -> task.handler from rdq.queue_setting s where s.queue = task.queue and s.setting = 'handlers'
@@ -8023,9 +8252,9 @@ comment on function rdq.history(uuid, integer, integer) is
 `started_at` is null for a failure that the producer submitted with the task. `late_outcome` is what a worker
 reported after it had lost its claim. A failed attempt that recovery has added has the key `rdq_recovery` in its
 `detail`: `probe` or `run`. It uses up no budget. The key `rdq_busy` marks a failure in which a service was busy, and
-`rdq_progress` an attempt whose new checkpoint has restarted the counts. `rdq_begun` marks a release or a failure to
-connect before which the handler may have done a part of its work. `rdq_redacted` marks an error of which you see
-only a part, because you may not read the whole payload.
+`rdq_progress` an attempt whose new checkpoint has restarted the counts. `rdq_begun` marks a release, a failure to
+connect or a busy failure before which a part of the work may have been done. `rdq_redacted` marks an error of which
+you see only a part, because you may not read the whole payload.
 
 To read a long history in pages: `before` leaves out the attempt with this number and all later ones, and `max_rows`
 keeps only the last of the others. Errors: RD002, RD003.';
@@ -8385,8 +8614,8 @@ $$;
 -- keeps a hash of that one, as saved_value.began_with. _conclude() marks the attempt (base/marks.sql), and spending.sql
 -- counts from the last mark on.
 --
--- A handler may save a new value each time and get nowhere. So progress counts only while the life has had no more than
--- nine times each limit. After that the task runs out its schedule, and so has less than ten times any limit.
+-- A handler may save a new value each time and get nowhere. So progress counts only within a bound for each limit
+-- (_progress_counts). After that the task runs out its schedule.
 
 -- Returns the hash by which two checkpoints are compared.
 create or replace function rdq._checkpoint_hash(checkpoint jsonb) returns bytea
@@ -8441,12 +8670,13 @@ language plpgsql immutable
 as $$
 declare
   most_rounds constant bigint := 9;
+  -- A long import meets many errors and deploys, however low its limits are. A crash also hurts the tasks beside it.
+  always_allowed constant bigint := 1000;
 begin
-  return runs <= most_rounds * policy.max_attempts
-    and doubtful <= most_rounds * policy.ambiguous_attempts
+  return runs <= greatest(most_rounds * policy.max_attempts, always_allowed)
+    and doubtful <= greatest(most_rounds * policy.ambiguous_attempts, always_allowed)
+    and releases <= greatest(most_rounds * policy.max_releases, always_allowed)
     and expired <= most_rounds * policy.vanish_limit
-    -- A low max_releases is meant for workers that lack the handler, and not for deploys during a long task.
-    and releases <= most_rounds * greatest(policy.max_releases, rdq._default_limit('max_releases'))
     and snoozes <= most_rounds * rdq._max_snoozes();
 end
 $$;
@@ -9727,6 +9957,9 @@ begin
     elsif given.error_class = 'AMBIGUOUS' and failures[given.number] ? 'raised' then
       if rdq._is_busy_failure(failures[given.number], (rdq._queue(given.queue)).error_rules) then
         given.detail := rdq._with_mark(given.detail, 'rdq_busy', 'true');
+        if rdq._meets_itself(failures[given.number]) then
+          given.detail := rdq._with_mark(given.detail, 'rdq_begun', 'true');
+        end if;
       end if;
     end if;
     failure := row(
@@ -16205,19 +16438,25 @@ declare
 begin
   return exists (
     select
-    from rdq.queue q
+    from (
+      select q as policy from rdq.queue q where q.queue = any (chosen)
+      union all
+      select rdq._policy(p.settings, p.handler, null, has_policies => true) from rdq._distinct_policies(chosen) p
+      offset 0
+    ) p
+    cross join lateral (select (p.policy).*) q
     -- Without a ladder, the first delay is the shortest.
     cross join unnest(coalesce(q.ladder, array[least(q.backoff_base, q.backoff_cap)])) d (delay)
     -- A retry without a delay is announced.
-    where q.queue = any (chosen) and (not q.notify or d.delay > '0' and d.delay * (1 - q.jitter) < usual_poll)
+    where not q.notify or d.delay > '0' and d.delay * (1 - q.jitter) < usual_poll
   );
 end
 $$;
 
 comment on function rdq.needs_looks(text[]) is
 'Returns whether tasks can come unannounced between two polls. That is so if one of the queues has `notify` off, or can
-have a retry with a delay below five seconds, because only the session that schedules a retry knows of it.
-Null `queues` means every queue in which the caller may work.
+have a retry with a delay below five seconds, by its settings or by the policy of a handler. Only the session that
+schedules a retry knows of it. Null `queues` means every queue in which the caller may work.
 
 Errors: RD001, RD002, RD007.';
 
@@ -18435,6 +18674,8 @@ begin
     from rdq.attempt a
     where a.task_id = l.task_id and a.attempt_no >= l.attempt_no - 20
       and (rdq._leaves_doubt(a.outcome, a.error_class, a.error_type, a.detail)
+        -- A gateway such as Envoy also answers 503 if it loses the receiver after it has passed the request on.
+        or a.error_type = 'http.503' or a.detail -> 'status' = '503'
         or (a.error_class, a.error_type) = ('TRANSIENT', 'http.409') and (rdq._answer_waits(a.detail, now())).asked is null)
     limit 1
   ) is not null
@@ -18449,7 +18690,7 @@ can skip the call if `attempt_no` is 1 and `redrive_count` is 0.
 
 - `idempotency_key`: the id of the task, until a redrive edits its payload. Each new payload gets a new key, and the
   payload that was submitted gets the id back.
-- `in_doubt`: a recent attempt had an unknown outcome, so the service may still be working on it';
+- `in_doubt`: a recent attempt had an unknown outcome or got a 503, so the service may still be working on it';
 
 -- Gives a task the key for the payload that is about to replace its own. The caller has taken its ticket.
 create or replace function rdq._renew_idempotency_key(task rdq.task, payload bytea) returns void
@@ -29093,7 +29334,7 @@ declare
     '^An error occurred [(](40[0-4]|AccessDenied|ExpiredToken|Invalid|NoSuch|UnrecognizedClient|Validation)';
 begin
   if rdq._was_busy(attempt.detail) then
-    return true;
+    return not rdq._had_begun(attempt.detail);
   -- The outcome stays unknown if the error's type says "Ambiguous", or names an outage such as a timeout. So it does if
   -- the message has a 500, 502 or 504, even beside a 4xx, because a gateway may quote the answer that it has got.
   elsif attempt.error_type ~ 'Ambiguous' or attempt.message collate "C" ~ '(?<![0-9])50[024](?![0-9])'
@@ -44860,14 +45101,18 @@ begin
   where r.queue = drop_queue.queue collate "C";
   perform rdq._drop_incidents(queue);
   foreach kept_in in array '{
-    cause_note, event_target, queue_setting, recovery_queue, recovery_cause, outbox,
+    cause_note, event_target, recovery_queue, recovery_cause, outbox,
     outcome, key_end, recovery_task, probe_stream,
     lane, lane_floor, turn, gate, gate_spill, stopping, spared, streak, source, retraction, claim_request,
     upkeep_mark, low_water, queue
   }'::text[] loop
     execute format('delete from rdq.%I where queue = $1 collate "C"', kept_in) using queue;
   end loop;
+  -- What workers have declared stays, because they may run on until the queue is created again.
+  delete from rdq.queue_setting s
+  where s.queue = drop_queue.queue collate "C" and not starts_with(s.setting, rdq._declared_row(''));
   perform rdq._audit('drop_queue', queue => queue, before => before);
+  perform rdq._forget_dropped_queues();
 exception when lock_not_available then
   perform rdq._refuse_busy(format('what is kept of queue "%s"', queue));
 end
@@ -44875,7 +45120,8 @@ $$;
 
 comment on function rdq.drop_queue(text) is
 'Drops a queue that holds no task, neither live nor ended. Its endpoints are dropped too, each with a row in the
-audit. Errors: RD001, RD004, RD007, RD010.';
+audit. The policies that workers have declared hold again if a queue of that name is created within 30 days.
+Errors: RD001, RD004, RD007, RD010.';
 
 -- Creates a queue or changes its settings. Every change of settings goes through this function.
 create or replace function rdq._configure(queue text, settings jsonb, action text) returns void
@@ -45001,12 +45247,260 @@ begin
 end
 $$;
 
+-- Declarations: stores the policies that workers declare, at a cost that grows with handlers plus queues.
+--
+--   entry         what is stored for a handler: its policy, under "queue" the queue that it names, and under "kept" the
+--                 keys of the bans that its code lacks
+--   ban           an ambiguous_attempts or vanish_limit of 1. It stays until another value is declared, or a person
+--                 drops it, because one old worker that restarts must not repeat charges
+--   declaration   the entries of some handlers. It never changes, and any number of queues share it
+--   list          the row "handlers." of rdq.queue_setting, whose keys are the ids of a queue's declarations. No two of
+--                 these have the same handler. It outlasts its queue, so that one of the same name has it at once
+--
+-- Revisions 40 to 42 stored an entry as the row "handlers.NAME". Such a row holds until that handler changes. An
+-- upgrade leaves it alone, since a call with an older snapshot would find it in neither place.
+--
+-- Locks. A call that changes nothing takes none. Any other locks the lists of its queues in the order of their names,
+-- and waits for nothing else: it passes over a declaration that is locked. So workers that start together do not
+-- deadlock, and those of other queues are never in the way.
+
+-- Declares checked entries in some queues, audits and warns of what changes, and returns the bans that are kept.
+create or replace function rdq._declare(queues text[], entries jsonb)
+returns table (queue text, handler text, policy jsonb)
+language plpgsql
+set jit = off
+as $$
+declare
+  most_bans constant integer := 1000;
+  change record;
+  changed_queues text[] := '{}';
+  changed_handlers text[] := '{}';
+  budgets jsonb := '[]';
+begin
+  if exists (select from rdq._declared_changes(queues, entries) c where c.before <> c.after) then
+    perform rdq._lock_lists(queues);
+    for change in select * from rdq._declared_changes(queues, entries) c where c.before <> c.after loop
+      budgets := budgets || rdq._budgets(change.alike, change.before, change.changed, jsonb_array_length(budgets));
+      perform rdq._replace_entries(change.alike, array(select jsonb_object_keys(entries)), change.after);
+      perform rdq._audit_declaration(change.alike, change.changed, change.before, change.after);
+      changed_queues := changed_queues || change.alike;
+      changed_handlers := changed_handlers || change.changed;
+    end loop;
+    perform rdq._forget_unused_declarations(queues);
+    perform rdq._warn_of_declared(changed_queues, changed_handlers);
+    perform rdq._warn_of_lower_budget(b.queue, b.handler, b.attempts)
+    from jsonb_to_recordset(budgets) b (queue text, handler text, attempts integer);
+  end if;
+  return query
+  select q.name, e.key, (select jsonb_object_agg(k.key, 1) from jsonb_array_elements_text(e.value -> 'kept') k (key))
+  from rdq._declared_changes(queues, entries) c
+  cross join jsonb_each(c.after) e
+  cross join unnest(rdq._listed_in(c.alike, e.value ->> 'queue')) q (name)
+  where e.value ? 'kept'
+  limit most_bans;
+end
+$$;
+
+-- Decides the entry of a handler from the stored one, which may be null, and the one of its code. Null means none.
+--
+--   stored                     code                       result
+--   {"max_attempts": 1}        {}                         null
+--   {"vanish_limit": 1}        {"jitter": 0}              {"vanish_limit": 1, "jitter": 0, "kept": ["vanish_limit"]}
+--   {"vanish_limit": 1}        {"vanish_limit": 2}        {"vanish_limit": 2}
+create or replace function rdq._next_entry(stored jsonb, code jsonb) returns jsonb
+language plpgsql immutable
+as $$
+declare
+  entry jsonb := code;
+  ban text;
+begin
+  foreach ban in array '{ambiguous_attempts, vanish_limit}'::text[] loop
+    if stored -> ban = '1' and not code ? ban then
+      entry := entry || jsonb_build_object(ban, 1, 'kept', coalesce(entry -> 'kept', '[]') || to_jsonb(ban));
+    end if;
+  end loop;
+  return case when entry - 'queue' <> '{}' then entry end;
+end
+$$;
+
+-- Says what some entries would change in some queues. Those that have stored the same for these handlers are "alike",
+-- and share a row. before and after have the entries by handler, and changed the names of those that differ.
+create or replace function rdq._declared_changes(queues text[], entries jsonb)
+returns table (alike text[], before jsonb, after jsonb, changed text[])
+language plpgsql stable
+as $$
+declare
+  -- The declarations that have one of the handlers.
+  concerned constant text[] := array(
+    select l.id
+    from (select distinct unnest(rdq._declaration_ids(q.name))::text from unnest(queues) q (name)) l (id)
+    where exists (select from rdq.declared_policy d where d.declaration_id = l.id::uuid and entries ? d.handler)
+  );
+  stored jsonb;
+begin
+  for alike in
+    select array_agg(q.name order by q.name collate "C")
+    from unnest(queues) q (name)
+    group by
+      array(select l.id from unnest(rdq._declaration_ids(q.name)) l (id) where l.id::text = any (concerned)),
+      (select jsonb_object_agg(s.handler, s.entry) from rdq._single_entries(q.name) s where entries ? s.handler)
+    order by min(q.name collate "C")
+  loop
+    stored := rdq._entries(alike[1]);
+    select
+      coalesce(jsonb_object_agg(e.key, stored -> e.key) filter (where stored ? e.key), '{}'),
+      coalesce(jsonb_object_agg(e.key, n.entry) filter (where n.entry is not null), '{}'),
+      array_agg(e.key order by e.key collate "C") filter (where n.entry is distinct from stored -> e.key)
+    into before, after, changed
+    from jsonb_each(entries) e
+    cross join lateral rdq._next_entry(stored -> e.key, e.value) n (entry);
+    return next;
+  end loop;
+end
+$$;
+
+-- Locks the lists of some queues, and makes those that are missing. End with _forget_unused_declarations().
+create or replace function rdq._lock_lists(queues text[]) returns void
+language plpgsql
+as $$
+begin
+  perform rdq._refuse_on_subscriber('the policy of a handler');
+  insert into rdq.queue_setting as s (queue, setting, value)
+  select q.name, rdq._declared_row(''), '{}' from unnest(queues) q (name) order by q.name collate "C"
+  on conflict on constraint queue_setting_pkey do update set value = s.value where false;
+end
+$$;
+
+-- Takes some handlers out of the declarations of some queues, and adds one with new entries. The caller has locked
+-- their lists.
+create or replace function rdq._replace_entries(queues text[], handlers text[], entries jsonb) returns void
+language plpgsql
+as $$
+declare
+  former record;
+  replacement jsonb;
+begin
+  for former in
+    select l.id::text, l.names, d.entries - handlers as rest
+    from (
+      select l.id, array_agg(q.name) as names
+      from unnest(queues) q (name), unnest(rdq._declaration_ids(q.name)) l (id)
+      group by l.id
+    ) l
+    cross join lateral (
+      select jsonb_object_agg(d.handler, d.policy) from rdq.declared_policy d where d.declaration_id = l.id
+    ) d (entries)
+    where d.entries ?| handlers
+    union all
+    select '', queues, entries
+  loop
+    replacement := rdq._stored_declaration(former.rest);
+    update rdq.queue_setting s
+    set value = s.value - former.id || replacement
+    where s.queue = any (former.names collate "C") and s.setting = rdq._declared_row('');
+  end loop;
+  delete from rdq.queue_setting s
+  using unnest(queues) q (name), rdq._single_entries(q.name) e
+  where e.handler = any (handlers) and s.queue = q.name collate "C" and s.setting = rdq._declared_row(e.handler);
+end
+$$;
+
+-- Finds or stores a declaration with these entries, and returns it as a list. Without entries, that is empty.
+create or replace function rdq._stored_declaration(entries jsonb) returns jsonb
+language plpgsql
+as $$
+declare
+  wanted constant bytea := sha256(convert_to(entries::text, 'UTF8'));
+  found_id uuid;
+begin
+  if entries = '{}' then
+    return '{}';
+  end if;
+  -- An update, and not only a lock, so that a transaction with an older snapshot fails if it takes the row for unused.
+  update rdq.declaration d
+  set digest = wanted
+  where d.id = (select o.id from rdq.declaration o where o.digest = wanted order by o.id limit 1 for update skip locked)
+  returning d.id into found_id;
+  if found_id is null then
+    insert into rdq.declaration (id, digest) values (gen_random_uuid(), wanted) returning id into found_id;
+    insert into rdq.declared_policy (declaration_id, handler, policy)
+    select found_id, e.key, e.value from jsonb_each(entries) e;
+  end if;
+  return jsonb_build_object(found_id, true);
+end
+$$;
+
+-- Deletes the empty lists among those that the caller has locked, and each declaration that is in no list.
+create or replace function rdq._forget_unused_declarations(queues text[]) returns void
+language plpgsql
+as $$
+declare
+  unused uuid[];
+begin
+  delete from rdq.queue_setting s
+  where s.queue = any (queues collate "C") and s.setting = rdq._declared_row('') and s.value = '{}';
+  unused := array(
+    select d.id from rdq.declaration d where d.id in (select rdq._unused_declarations()) for update skip locked
+  );
+  -- Look again, because somebody may have put one into a list just before we locked it.
+  unused := array(select unnest(unused) intersect select rdq._unused_declarations());
+  delete from rdq.declared_policy d where d.declaration_id = any (unused);
+  delete from rdq.declaration d where d.id = any (unused);
+end
+$$;
+
+-- Returns the declarations that are in no list. It reads a row for each queue.
+create or replace function rdq._unused_declarations() returns setof uuid
+language sql stable
+as $$
+  select d.id from rdq.declaration d
+  except
+  select jsonb_object_keys(s.value)::uuid from rdq.queue_setting s where s.setting = rdq._declared_row('')
+$$;
+
+-- Forgets what was declared in the queues that were dropped long ago.
+create or replace function rdq._forget_dropped_queues() returns void
+language plpgsql
+as $$
+declare
+  since constant timestamptz := clock_timestamp() - interval '30 days';
+begin
+  delete from rdq.queue_setting s
+  where (s.queue, s.setting) in (
+    select o.queue, o.setting
+    from rdq.queue_setting o
+    where starts_with(o.setting, rdq._declared_row('')) and not exists (select from rdq.queue q where q.queue = o.queue)
+      -- Reads audit_by_queue.
+      and (select true from rdq.audit a where a.queue = o.queue and a.at > since limit 1) is null
+    for update skip locked
+  );
+  perform rdq._forget_unused_declarations('{}') where found;
+end
+$$;
+
+-- Writes a row of the audit for each of some queues. It counts the handlers whose policy has changed, and shows the
+-- first few. It names no other queue, since the reader may not be meant to know of that.
+create or replace function rdq._audit_declaration(queues text[], changed text[], before jsonb, after jsonb) returns void
+language plpgsql
+as $$
+declare
+  most_shown constant integer := 10;
+  shown record;
+begin
+  select
+    jsonb_object_agg(h.name, (before -> h.name) - 'queue') filter (where before ? h.name) as was,
+    jsonb_object_agg(h.name, coalesce(after -> h.name, '{}') - 'queue') as has
+  into shown
+  from unnest(changed[:most_shown]) h (name);
+  perform rdq._audit('declare_policy', q.name, affected => cardinality(changed), before => shown.was, after => shown.has)
+  from unnest(queues) q (name);
+end
+$$;
+
 -- Handler policies: workers declare the retry policies that their code has, and people list and drop them.
 --
 -- A policy is stored, so that it holds after its worker has crashed. engine/task_policy.sql says which value wins.
---
--- Locks. A declaration holds its queues as a submit does, and locks only the rows that it changes, in the order of their
--- keys. So workers that start together do not deadlock, and those that change nothing wait for nobody.
+-- declarations.sql says how they are stored, and who locks what.
 
 create or replace function rdq.declare_policies(queues text[], policies jsonb)
 returns table (queue text, handler text, policy jsonb, remedy text)
@@ -45018,31 +45512,12 @@ set extra_float_digits = 1
 as $$
 declare
   chosen constant text[] collate "C" := array(select distinct unnest(rdq._chosen_queues(queues)));
-  checked constant jsonb := jsonb_strip_nulls(rdq._checked_policies('policies', policies));
-  change record;
+  entries constant jsonb := rdq._checked_entries(policies);
 begin
-  for change in
-    select q.queue, p.key as handler, p.value as after, s.value as before,
-      case when s.value is not null then (rdq._handler_policy(q.queue, p.key)).max_attempts end as attempts_before
-    from unnest(chosen) q (queue)
-    cross join jsonb_each(checked) p
-    left join rdq.queue_setting s on s.queue = q.queue and s.setting = rdq._declared_row(p.key) collate "C"
-    where p.value <> '{}' and p.value is distinct from s.value
-    order by q.queue, p.key collate "C"
-  loop
-    perform rdq._refuse_on_subscriber('the policy of a handler');
-    perform rdq._hold_queue(change.queue);
-    perform rdq._queue(change.queue);
-    perform rdq._store_declared(change.queue, change.handler, change.before, change.after);
-    perform rdq._warn_of_policies(change.queue, array[change.handler]);
-    perform rdq._warn_of_lower_budget(change.queue, change.handler, change.attempts_before);
-  end loop;
   return query
-  select s.queue::text, p.key, s.value, format('select rdq.drop_policy(%L, %L);', s.queue, p.key)
-  from jsonb_each(checked) p
-  join rdq.queue_setting s on s.queue = any (chosen) and s.setting = rdq._declared_row(p.key) collate "C"
-  where p.value = '{}'
-  order by s.queue, s.setting;
+  select b.queue, b.handler, b.policy, format('select rdq.drop_policy(%L, %L);', b.queue, b.handler)
+  from rdq._declare(chosen, entries) b
+  order by b.queue collate "C", b.handler collate "C";
 exception when lock_not_available then
   perform rdq._refuse_busy('the policy of a handler');
 end
@@ -45052,13 +45527,17 @@ comment on function rdq.declare_policies(text[], jsonb) is
 'Stores the retry policies that a worker''s code has for its handlers. Call it once for the queues that the worker serves,
 before the first claim. Null `queues` means the same as in `rdq.claim`.
 
-`policies` has a key for each handler. Its value is an object with any of `max_attempts`, `ambiguous_attempts`,
-`vanish_limit`, `backoff_base`, `backoff_factor`, `backoff_cap`, `ladder` and `jitter`, which are written like the settings
-of a queue. It replaces what was declared for that handler before. The queue''s setting `handlers` overrules it. The call
-raises a notice for each new value that another setting cuts.
+`policies` has a key for each handler, also for one without a policy. Its value is an object with any of `max_attempts`,
+`ambiguous_attempts`, `vanish_limit`, `backoff_base`, `backoff_factor`, `backoff_cap`, `ladder` and `jitter`, which are
+written like the settings of a queue. It replaces what was declared for that handler, even if it is empty. The queue''s
+setting `handlers` overrules it. The call raises a notice for a new value that another setting cuts, up to 100 of them.
 
-An empty object removes nothing, because an old worker would erase what a new one has declared. If the database has a
-declared policy for such a handler, the result has a row with it. Log that row: `remedy` is the statement that removes it.
+If a handler names its own queue, give that under the key `queue`. The policy still holds in all of `queues`, but it is
+listed and warned of only there.
+
+A ban on repeats, which is an `ambiguous_attempts` or `vanish_limit` of 1, stays until another value is declared for
+that key. The result has a row for each queue and handler with a ban that the code lacks, up to 1,000. Log that row:
+`policy` has the ban, and `remedy` the statement that removes it.
 
 On a logical subscriber, a policy that differs from the stored one is refused as busy. Repeat the call until it works.
 
@@ -45074,10 +45553,15 @@ declare
   dropped jsonb;
 begin
   perform rdq._require('admin', queue);
+  perform rdq._queue(queue);
+  if rdq._entries(queue) -> handler is null then
+    return false;
+  end if;
+  perform rdq._lock_lists(array[queue]);
   attempts_before := (rdq._handler_policy(queue, handler)).max_attempts;
-  delete from rdq.queue_setting s
-  where s.queue = drop_policy.queue collate "C" and s.setting = rdq._declared_row(handler) collate "C"
-  returning s.value into dropped;
+  dropped := (rdq._entries(queue) -> handler) - 'queue';
+  perform rdq._replace_entries(array[queue], array[handler], '{}');
+  perform rdq._forget_unused_declarations(array[queue]);
   perform rdq._audit('drop_policy', queue => queue, before => jsonb_build_object(handler, dropped))
   where dropped is not null;
   perform rdq._warn_of_lower_budget(queue, handler, attempts_before);
@@ -45088,8 +45572,8 @@ end
 $$;
 
 comment on function rdq.drop_policy(text, text) is
-'Removes the policy that workers have declared for a handler. Returns false if there was none. The setting
-`handlers` stays. A waiting task that has had more attempts than are then allowed becomes a dead letter. A worker that
+'Removes the policy that workers have declared for a handler, with its bans. Returns false if there was none. The
+setting `handlers` stays. A waiting task that has had more attempts than are then allowed becomes a dead letter. A worker that
 still has the policy in its code declares it again when it starts. Errors: RD001, RD007, RD010.';
 
 create or replace function rdq.declared_policies(queue text) returns jsonb
@@ -45103,7 +45587,8 @@ end
 $$;
 
 comment on function rdq.declared_policies(text) is
-'Returns the policies that workers have declared in a queue. They have the form that `rdq.declare_policies` takes.
+'Returns the policies that workers have declared in a queue. They have the form that `rdq.declare_policies` takes, and
+include the bans that were kept. A handler that names another queue is left out.
 Errors: RD001, RD007.';
 
 create or replace function rdq.handler_policies(queue text)
@@ -45115,52 +45600,31 @@ set extra_float_digits = 1
 as $$
 declare
   settings rdq.queue;
-  overruled jsonb;
 begin
   perform rdq._require('viewer', queue);
   settings := rdq._queue(queue);
-  overruled := rdq._other_settings(queue) -> 'handlers';
   return query
-  select h.name, k.key, p.policy -> k.key,
-    case when overruled -> h.name ? k.key then 'handlers' when g.given ? k.key then 'code' else 'implied' end
-  from jsonb_object_keys(overruled || rdq._declared_policies(queue)) h (name)
-  cross join lateral rdq._given_policy(settings, h.name) g (given)
-  cross join lateral to_jsonb(rdq._decide_policy(settings, g.given, null)) p (policy)
-  cross join unnest(rdq._policy_keys()) with ordinality k (key, place)
-  where g.given ? k.key or p.policy -> k.key <> to_jsonb(settings) -> k.key
-  order by h.name collate "C", k.place;
+  select h.name, s.setting, s.value, case when s.implied_by is null then s.source else 'implied' end
+  from rdq._handlers_with_policy(queue) h (name)
+  cross join lateral rdq._policy_sources(settings, h.name, null) with ordinality s
+  where s.source <> 'queue'
+  order by h.name collate "C", s.ordinality;
 end
 $$;
 
 comment on function rdq.handler_policies(text) is
 'Lists the retry policies of the handlers of a queue. Each value that is not the queue''s has a row. `source` is
-`handlers` for that setting of the queue, `code` for what a worker has declared, and `implied` where another value of the
-handler has raised a default or set aside the queue''s `ladder`. Errors: RD001, RD007.';
+`handlers` for that setting of the queue, `code` for what a worker has declared, `kept` for a ban on repeats that earlier
+code has declared, and `implied` where another value of the handler has raised a default or set aside the queue''s
+`ladder`. A handler that names another queue is listed only if the setting has it. Errors: RD001, RD007.';
 
--- Returns the policies that were declared in a queue, by handler.
+-- Returns the policies that were declared in a queue, by handler, without those that name another queue.
 create or replace function rdq._declared_policies(queue text) returns jsonb
 language sql stable
 as $$
-  select coalesce(jsonb_object_agg(substr(s.setting, length(rdq._declared_row('')) + 1), s.value), '{}')
-  from rdq.queue_setting s
-  where s.queue = _declared_policies.queue collate "C" and starts_with(s.setting, rdq._declared_row(''))
-$$;
-
--- Stores a validated policy as the one declared for a handler, and audits it. The caller has locked the queue against a
--- drop.
-create or replace function rdq._store_declared(queue text, handler text, before jsonb, after jsonb) returns void
-language plpgsql
-as $$
-begin
-  insert into rdq.queue_setting as s (queue, setting, value) values (queue, rdq._declared_row(handler), after)
-  on conflict on constraint queue_setting_pkey do update set value = excluded.value where s.value <> excluded.value;
-  -- Audit only a real change. If no row was written, another worker has just declared the same policy.
-  if found then
-    perform rdq._audit('declare_policy', queue => queue,
-      before => nullif(jsonb_strip_nulls(jsonb_build_object(handler, before)), '{}'),
-      after => jsonb_build_object(handler, after));
-  end if;
-end
+  select coalesce(jsonb_object_agg(e.key, e.value - '{queue,kept}'::text[]), '{}')
+  from jsonb_each(rdq._entries(queue)) e
+  where rdq._listed_in(array[queue], e.value ->> 'queue') <> '{}'
 $$;
 
 -- Schedule: says what the settings of a queue come to, and finds the values that another setting cuts.
@@ -45557,12 +46021,12 @@ as $$
   cross join lateral rdq._cuts(rdq._decide_policy(q, g.given, null), array(select jsonb_object_keys(g.given))) c
   union all
   select c.setting, c.cut_by, true, format('its code cannot raise the queue''s %s of 1', c.setting),
-    jsonb_build_object(c.setting, rdq._declared_policies(q.queue) -> handler -> c.setting)
+    jsonb_build_object(c.setting, (select e.entry -> c.setting from rdq._entry(q.queue, handler) e))
   from rdq._policy_cuts(q, handler, null) c
   where c.setting = c.cut_by
 $$;
 
--- Returns the handlers of a queue that have a policy.
+-- Returns the handlers of a queue that have a policy, without those that are listed only in another.
 create or replace function rdq._handlers_with_policy(queue text) returns setof text
 language sql stable
 as $$
@@ -45598,6 +46062,54 @@ begin
 end
 $$;
 
+-- Returns how many policies a declaration judges for each kind of notice, so that a worker with many starts soon.
+create or replace function rdq._most_judged() returns integer
+language sql immutable
+return 100;
+
+-- Raises the notices of _warn_of_policies() for handlers whose policy has just been declared in some queues.
+create or replace function rdq._warn_of_declared(queues text[], handlers text[]) returns void
+language plpgsql stable
+as $$
+declare
+  changed constant jsonb := (select jsonb_object_agg(h.name, true) from unnest(handlers) h (name));
+begin
+  perform rdq._warn_of_policies(c.queue, array[c.handler])
+  from (
+    select q.name as queue, h.key as handler
+    from (
+      select p.*
+      from rdq._distinct_policies(queues) p
+      where exists (
+        select from jsonb_each_text(p.handlers) h where changed ? h.key and rdq._listed_in(p.alike, h.value) <> '{}'
+      )
+      limit rdq._most_judged()
+    ) p
+    cross join jsonb_each_text(p.handlers) h
+    cross join unnest(rdq._listed_in(p.alike, h.value)) q (name)
+    where changed ? h.key and (select true from rdq._handler_cuts(p.settings, p.handler) limit 1)
+    limit rdq._most_judged()
+  ) c;
+end
+$$;
+
+-- Returns the arguments of _warn_of_lower_budget() for those of some handlers that have one of the entries, as an array
+-- of objects. The caller has noted so many already.
+create or replace function rdq._budgets(queues text[], entries jsonb, handlers text[], noted integer) returns jsonb
+language sql stable
+as $$
+  select coalesce(jsonb_agg(jsonb_build_object(
+    'queue', p.queue, 'handler', p.handler, 'attempts', (rdq._handler_policy(p.queue, p.handler)).max_attempts
+  )), '[]')
+  from (
+    select q.name as queue, h.name as handler
+    from unnest(handlers) h (name)
+    cross join unnest(rdq._listed_in(queues, entries -> h.name ->> 'queue')) q (name)
+    where entries ? h.name
+    limit rdq._most_judged() - noted
+  ) p
+$$;
+
 -- Raises a notice for each of the handlers that may be misspelt: the queue has tasks, but knows no such name.
 create or replace function rdq._warn_of_unknown_handlers(queue text, handlers text[]) returns void
 language plpgsql stable
@@ -45610,7 +46122,7 @@ declare
   seen constant text[] collate "C" := array(select t.handler from rdq._sample_tasks(queue) t);
   known constant text[] collate "C" := seen || array(
     select e.handler from rdq.endpoint e where e.queue = _warn_of_unknown_handlers.queue collate "C"
-    union select jsonb_object_keys(rdq._declared_policies(queue))
+    union select jsonb_object_keys(rdq._entries(queue))
   );
   unknown text;
 begin
@@ -47423,6 +47935,7 @@ $$;
 --
 --   why_live.sql       the reasons of a task that waits or runs
 --   why_budget.sql     how many attempts it has left, as a fact of one of those
+--   why_limits.sql     where its limits come from, as a fact of the first reason
 --   why_ended.sql      those of one that has succeeded or died
 --   why_recovery.sql   what recovery, or a person's run, will do with it
 --   why_workers.sql    whether anybody would run it
@@ -47454,7 +47967,8 @@ declare
   may_be_redriven constant text[] := '{dead,parked,cancelled,withdrawn,archived,deadline,exhausted}';
 begin
   return query
-  select r.code, w.summary, nullif(r.earliest, 'infinity'), w.advice, w.actions, d.detail
+  select
+    r.code, w.summary || rdq._limit_words(d.detail -> 'limits'), nullif(r.earliest, 'infinity'), w.advice, w.actions, d.detail
   from (
     select r.*, max(r.not_before) over () as earliest,
       bool_or(true) filter (where r.code in ('no_runner', 'no_intake')) over () as unserved
@@ -47464,7 +47978,7 @@ begin
     r.facts || rdq._budget_facts(task, r.code) || jsonb_build_object(
       'kind', r.kind, 'lane', task.lane,
       'has_checkpoint', case when r.code = any (may_be_redriven) then nullif(rdq._has_checkpoint(task.id), false) end
-    )
+    ) || case when r.ordinality = 1 and r.code not in ('succeeded', 'presumed') then rdq._limit_facts(task) else '{}' end
   ) d (detail)
   cross join lateral rdq._explain(r.code, r.kind, names || d.detail || jsonb_build_object('unserved', r.unserved)) w
   order by r.ordinality;
@@ -47486,6 +48000,10 @@ decisive one first. Of the limits of its lane, only the first that applies is sh
   The codes `scheduled`, `backoff`, `ready`, `running`, `claimed_ahead` and `dead` have a `budget`: the `attempt_count` so
   far, the columns of `rdq.attempt_limit`, and as `life_attempts` all attempts since the last redrive.
   `has_checkpoint` says that a redrive would go on from a checkpoint.
+  Unless the task has succeeded, the first row has its `limits`: `max_attempts`, `ambiguous_attempts`, `vanish_limit`,
+  and the settings of its delays that are not the queue''s. Each has a `value` and a `source`, which is `task`,
+  `handlers`, `code`, `kept` (a ban on repeats from earlier code) or `queue`. `implied_by` names another value of that
+  source from which it follows. The summary says the same, unless all are the queue''s.
 
 A `PENDING` task has the causes of `rdq.why_waiting` as its codes. The others are these, and more may be added:
 
@@ -47988,14 +48506,62 @@ return rdq._phrase(
   '[{budget.attempts_left:if}{budget.give_up_at:if} Its deadline may end it sooner.]'
   '[{budget.restarted_at_attempt:if}{has_had_more:if} Progress has restarted the count of its attempts, of which it '
   'has had {budget.life_attempts} in all.]'
-  '[{budget.is_progress_spent:if} Its progress has stopped counting, because it has had more than nine times one of '
-  'its limits.]'
+  '[{budget.is_progress_spent:if} Its progress has stopped counting, because it has had too many attempts in all.]'
   '[ The {budget.cut_by} of its queue cuts short the {budget.cut} that it or its handler was given.]',
   facts || jsonb_build_object(
     'has_had_more', nullif(facts #> '{budget,life_attempts}' > facts #> '{budget,attempt_count}', false)
   ),
   'line'
 );
+
+-- Why, the limits: where each value of a task's retry policy comes from.
+
+-- Returns the fact "limits": the value and source of a task's three limits, and of each delay that is not its queue's.
+create or replace function rdq._limit_facts(task rdq.task) returns jsonb
+language plpgsql stable
+set intervalstyle = 'postgres'
+as $$
+begin
+  return (
+    select jsonb_build_object('limits', jsonb_object_agg(
+      s.setting, jsonb_build_object('value', s.value, 'source', s.source, 'implied_by', s.implied_by)
+    ))
+    from rdq.queue q
+    cross join lateral rdq._policy_sources(q, task.handler, task.max_attempts) s
+    where q.queue = task.queue
+      and (s.source <> 'queue' or s.setting in ('max_attempts', 'ambiguous_attempts', 'vanish_limit'))
+  );
+end
+$$;
+
+-- Returns a sentence about the fact "limits", with a space before it. It is empty if all of them are the queue's.
+create or replace function rdq._limit_words(limits jsonb) returns text
+language sql immutable
+as $$
+  select case when bool_or(g.source <> 'queue')
+    then ' It has ' || string_agg(g.settings || ' from ' || w.words, '; ' order by w.place) || '.'
+    else ''
+  end
+  from (
+    select l.fact ->> 'source' as source, string_agg(concat_ws(' ',
+      case when l.fact ? 'value' then k.key else 'no ' || k.key end,
+      case when jsonb_typeof(l.fact -> 'value') = 'number' then trim_scale((l.fact -> 'value')::numeric) end,
+      '(because of ' || (l.fact ->> 'implied_by') || ')'
+    ), ' and ' order by k.place) as settings
+    from unnest(rdq._policy_keys()) with ordinality k (key, place)
+    cross join lateral (select limits -> k.key) l (fact)
+    where limits ? k.key
+    group by 1
+  ) g
+  join (
+    values
+      (1, 'task', 'the task itself'),
+      (2, 'handlers', 'the setting handlers'),
+      (3, 'code', 'its handler''s code'),
+      (4, 'kept', 'a ban on repeats that was kept from earlier code'),
+      (5, 'queue', 'its queue')
+  ) w (place, source, words) on w.source = g.source
+$$;
 
 -- Why, for a task that has ended: the reasons of a success or a dead letter. why.sql explains their columns.
 
@@ -51493,25 +52059,28 @@ as $$
     where s.key = any (rdq._policy_keys()) or s.key = 'give_up_after'
   )
   select
-    'warning', q.queue, concat('handler ' || c.handler || ': ', c.finding),
-    format('select rdq.alter_queue(%L, %L);%s', q.queue, c.change, case
+    'warning', c.queue, concat('handler ' || c.handler || ': ', c.finding),
+    format('select rdq.alter_queue(%L, %L);%s', c.queue, c.change, case
       when c.remedy ? 'ambiguous_attempts'
         then '  -- only if a repeat does no harm, since such an attempt may have done its work'
       when c.setting = 'give_up_after' and c.cutter = 'max_attempts'
-        and not exists (select from rdq._recover_setting(q.queue))
+        and not exists (select from rdq._recover_setting(c.queue))
         then '  -- or set recover to true, which gets through an outage with far fewer calls'
     end)
-  from rdq.queue q
-  cross join lateral (
-    select null as handler, c.*, c.remedy as change from rdq._cuts(q, rdq._given_settings(q)) c
+  from (
+    select q.queue, null as handler, c.*, c.remedy as change
+    from rdq.queue q
+    cross join lateral rdq._cuts(q, rdq._given_settings(q)) c
     -- Skip queues whose retry settings are all defaults, as most are.
-    where not to_jsonb(q) @> (select u.schedule from usual u)
+    where rdq._permitted(q.queue, patterns) and not to_jsonb(q) @> (select u.schedule from usual u) and not c.is_meant
     union all
-    select h.name, c.*, jsonb_build_object('handlers', jsonb_build_object(h.name, c.remedy))
-    from rdq._handlers_with_policy(q.queue) h (name)
-    cross join lateral rdq._handler_cuts(q, h.name) c
+    select q.name, h.key, c.*, jsonb_build_object('handlers', jsonb_build_object(h.key, c.remedy))
+    from rdq._distinct_policies(array(select q.queue from rdq.queue q where rdq._permitted(q.queue, patterns))) p
+    cross join lateral (select * from rdq._handler_cuts(p.settings, p.handler) c where not c.is_meant offset 0) c
+    -- Naming c makes the planner look for a cut before it lists the handlers and their queues.
+    cross join jsonb_each_text(case when c.setting is not null then p.handlers end) h
+    cross join unnest(rdq._listed_in(p.alike, h.value)) q (name)
   ) c
-  where rdq._permitted(q.queue, patterns) and not c.is_meant
 $$;
 
 -- Finds entries of error_rules that seem to be meant for a recent error, which has nevertheless got another class.
@@ -52549,8 +53118,8 @@ $$;
 -- Doctor, multixacts: warns before PostgreSQL runs out of room for shared row locks.
 --
 -- Submits with one dedupe key that join the same task at the same time share a lock on its row. For each new sharer,
--- PostgreSQL stores the list of all sharers again, as a multixact. It has room for 2^32 such list members, which are
--- freed only when a vacuum has frozen every table of the server.
+-- PostgreSQL stores the list of all sharers again, as a multixact. Up to version 18 it has room for 2^32 such list
+-- members, which are freed only when a vacuum has frozen every table of the server. Later versions have no such limit.
 
 -- Warns when a quarter of the space for multixact members is used. At half, autovacuum begins to freeze aggressively.
 create or replace function rdq._doctor_multixacts(members numeric)
@@ -52563,7 +53132,7 @@ as $$
       || 'overlapping submits of one dedupe key make them, as foreign keys do, and fail once there is no room',
     format('alter system set autovacuum_multixact_freeze_max_age = %s;  -- then restart; autovacuum will free them sooner',
       (select greatest(max(mxid_age(d.datminmxid)) / 4, 1000000) from pg_database d))
-  where members > 2 ^ 30
+  where members > 2 ^ 30 and current_setting('server_version_num')::integer < 190000
 $$;
 
 -- Estimates how many members the multixacts of the server have.
@@ -53576,7 +54145,8 @@ create or replace function rdq._reset_tables(out kept text[], out emptied text[]
 language sql immutable
 as $$
   select
-    '{queue, queue_setting, lane, endpoint, event_target, source, access, token, token_use, ended_session}'::text[],
+    '{queue, queue_setting, declaration, declared_policy, lane, endpoint, event_target, source,
+      access, token, token_use, ended_session}'::text[],
     '{lease, due, task, dead, archived, dedupe, withdrawal, edited,
       attempt, saved_value, parked_deadline, tally, stack, loose_stack,
       claim_request, low_water, horizon, lane_floor, upkeep_mark, spared, runner, streak, upkeep_fault, queue_count,
@@ -54048,7 +54618,7 @@ as $$
   select p.kind, q.queue, null, p.content
   from rdq.queue q
   cross join lateral (
-    values ('handlers', rdq._other_settings(q.queue) -> 'handlers'), ('declared', rdq._declared_policies(q.queue))
+    values ('handlers', rdq._other_settings(q.queue) -> 'handlers'), ('declared', rdq._entries(q.queue))
   ) p (kind, content)
   where p.content <> '{}'
   union all
@@ -54110,7 +54680,9 @@ begin
   elsif kind = 'declared' then
     -- A policy that code has declared is taken whole, or not at all. Merging it key by key could give a mix of two
     -- versions that nobody has written.
-    perform rdq.declare_policies(array[queue], content || rdq._declared_policies(queue));
+    content := content - array(select jsonb_object_keys(rdq._entries(queue)));
+    perform rdq._checked_entries(jsonb_object_agg(e.key, e.value - 'kept')) from jsonb_each(content) e having count(*) > 0;
+    perform rdq._declare(array[queue], content);
   elsif kind = 'pause' and rdq._own_pause(here) is null then
     perform rdq._set_pause(queue, true, content ->> 'reason');
   elsif kind = 'pause' then
@@ -54562,7 +55134,8 @@ declare
         (26, '{incident_news}'),
         (27, '{gate_spill, horizon, lane_floor, upkeep_mark}'),
         (30, '{parked_deadline, saved_value}'),
-        (42, '{dead_event}')
+        (42, '{dead_event}'),
+        (43, '{declaration, declared_policy}')
     ) t (revision, names)
     where t.revision > revision_before
   );
