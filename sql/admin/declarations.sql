@@ -19,7 +19,6 @@
 create or replace function rdq._declare(queues text[], entries jsonb)
 returns table (queue text, handler text, policy jsonb)
 language plpgsql
-set jit = off
 as $$
 declare
   most_bans constant integer := 1000;
