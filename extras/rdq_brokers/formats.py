@@ -235,8 +235,10 @@ def _last_death_at(deaths: list[Headers]) -> float | None:
     if not (repeats := _repeats(deaths[0])):
         return first
     times = [(moment(death.get("time")) or first, _repeats(death)) for death in deaths]
-    began = min(time for time, is_repeated in times if is_repeated)
-    return first + repeats * (max(time for time, _ in times) - began)
+    # A queue that it has passed less often, such as one of several delays, is not in each round.
+    in_rounds = [time for time, its_repeats in times if its_repeats >= repeats - 1]
+    began = min(time for time, its_repeats in times if its_repeats >= max(repeats - 1, 1))
+    return max(first + repeats * (max(in_rounds) - began), *(time for time, _ in times))
 
 
 def _repeats(death: Headers) -> int:

@@ -80,7 +80,7 @@ class Declarations:
                 queue=each.queue,
                 handler=each.handler,
                 policy=each.policy,
-                hint=f"It still holds. To remove it: {each.remedy}",
+                hint=f"To remove it, run this and restart a worker: {each.remedy}",
             )
 
 

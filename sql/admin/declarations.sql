@@ -208,7 +208,8 @@ as $$
   select jsonb_object_keys(s.value)::uuid from rdq.queue_setting s where s.setting = rdq._declared_row('')
 $$;
 
--- Forgets what was declared in the queues that were dropped long ago.
+-- Forgets what was declared in the queues that were dropped long ago, unless a handler must run only once there: a
+-- worker that is still running would not declare that again.
 create or replace function rdq._forget_dropped_queues() returns void
 language plpgsql
 as $$
@@ -222,6 +223,7 @@ begin
     where starts_with(o.setting, rdq._declared_row('')) and not exists (select from rdq.queue q where q.queue = o.queue)
       -- Reads audit_by_queue.
       and (select true from rdq.audit a where a.queue = o.queue and a.at > since limit 1) is null
+      and not rdq._entries(o.queue) @? '$.* ? (@.max_attempts == 1 || @.ambiguous_attempts == 1 || @.vanish_limit == 1)'
     for update skip locked
   );
   perform rdq._forget_unused_declarations('{}') where found;

@@ -50,30 +50,40 @@ set search_path = pg_catalog, pg_temp
 set lock_timeout = '5s'
 as $$
 declare
-  attempts_before integer;
-  dropped jsonb;
+  administered constant text[] := rdq._queue_patterns('admin');
+  queues text[];
+  dropped record;
+  was_dropped boolean := false;
 begin
   perform rdq._require('admin', queue);
   perform rdq._queue(queue);
-  if rdq._entries(queue) -> handler is null then
-    return false;
-  end if;
-  perform rdq._lock_lists(array[queue]);
-  attempts_before := (rdq._handler_policy(queue, handler)).max_attempts;
-  dropped := (rdq._entries(queue) -> handler) - 'queue';
-  perform rdq._replace_entries(array[queue], array[handler], '{}');
-  perform rdq._forget_unused_declarations(array[queue]);
-  perform rdq._audit('drop_policy', queue => queue, before => jsonb_build_object(handler, dropped))
-  where dropped is not null;
-  perform rdq._warn_of_lower_budget(queue, handler, attempts_before);
-  return dropped is not null;
+  -- A handler that names this queue is not listed in its worker's other queues, so nobody would drop it there.
+  queues := array(
+    select q.queue from rdq.queue q, rdq._entry(q.queue, nullif(handler, '')) e
+    where e.entry <> '{}' and rdq._permitted(q.queue, administered)
+      and drop_policy.queue collate "C" in (q.queue, e.entry ->> 'queue')
+  );
+  perform rdq._lock_lists(queues) where queues <> '{}';
+  for dropped in
+    select q.name, e.entry - 'queue' as policy, (rdq._handler_policy(q.name, handler)).max_attempts
+    from unnest(queues) q (name), rdq._entry(q.name, handler) e
+    where e.entry <> '{}'
+  loop
+    perform rdq._replace_entries(array[dropped.name], array[handler], '{}');
+    perform rdq._audit('drop_policy', queue => dropped.name, before => jsonb_build_object(handler, dropped.policy));
+    perform rdq._warn_of_lower_budget(queue, handler, dropped.max_attempts) where dropped.name = queue collate "C";
+    was_dropped := true;
+  end loop;
+  perform rdq._forget_unused_declarations(queues) where queues <> '{}';
+  return was_dropped;
 exception when lock_not_available then
   perform rdq._refuse_busy('the policy of a handler');
 end
 $$;
 
 comment on function rdq.drop_policy(text, text) is
-'Removes the policy that workers have declared for a handler, with its bans. Returns false if there was none. The
+'Removes the policy that workers have declared for a handler, with its bans. If the handler names `queue`, that is also
+done in the other queues of its worker whose admin you are. Returns false if there was none. The
 setting `handlers` stays. A waiting task that has had more attempts than are then allowed becomes a dead letter. A worker that
 still has the policy in its code declares it again when it starts. Errors: RD001, RD007, RD010.';
 

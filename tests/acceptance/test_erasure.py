@@ -124,7 +124,7 @@ def test_one_command_erases_a_customer_and_nobody_else(database, db):
 
     statuses = Counter(shop.values("select status from rdq.tasks where task_id = any (%s)", kim))
     assert (statuses.total(), len(statuses)) == (40, 4)
-    assert spellings(database) == {"text", "hex", "base64", "chat"}
+    assert spellings(database) == {"text", "hex", "base64"}
     whole = "select rdq.envelope(%s)"
     before = shop.values(whole, letter)
 

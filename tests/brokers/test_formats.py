@@ -270,6 +270,7 @@ def test_a_death_is_believed_unless_a_framework_has_failed_after_it(
         ([("expired", 4, 10), ("rejected", 4, 0)], 40),
         ([("rejected", 4, 0), ("expired", 3, 10)], 30),
         ([("expired", 2, 30), ("rejected", 2, 20), ("maxlen", 1, 0)], 40),
+        ([("rejected", 4, 0), ("expired", 1, 31), ("expired", 1, 6), ("expired", 1, 1)], 31),
         ([("delivery_limit", 1, 55), ("expired", 4, 10), ("rejected", 4, 0)], 55),
     ],
 )

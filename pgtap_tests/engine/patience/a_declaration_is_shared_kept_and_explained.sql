@@ -1,6 +1,6 @@
 begin;
 \ir ../../helpers/patience.psql
-select plan(16);
+select plan(18);
 set local client_min_messages = warning;
 
 create function pg_temp.listed(queue text) returns text
@@ -42,8 +42,15 @@ select from rdq.drop_queue('other');
 select from pg_temp.pass('31 days');
 select from rdq.create_queue('last');
 select from rdq.drop_queue('last');
-select is(array(select handler from rdq.declared_policy), '{old}', 'those of queues that stay away are forgotten');
-select is(array(select distinct queue from rdq.queue_setting), '{q}', 'with their lists');
+select is(array(select distinct queue from rdq.queue_setting order by 1), '{other,q}',
+  'those of queues that stay away are forgotten, unless they have a ban');
+select from rdq.create_queue('other');
+select from rdq.drop_policy('other', 'a') a, rdq.drop_policy('other', 'b') b;
+select is(array(select handler from rdq.declared_policy), '{old}', 'nothing else is left');
+
+select from rdq.declare_policies('{q, other}', '{"pay": {"queue": "other", "ambiguous_attempts": 1}}');
+select is(rdq.drop_policy('other', 'pay'), true, 'a policy is dropped where it is listed');
+select is(rdq._entries('q') -> 'pay', null, 'and so in its worker''s other queues');
 
 select from rdq.declare_policies('{q}', (select jsonb_object_agg('h' || n, '{"jitter": 0}'::jsonb) from generate_series(1, 30) n));
 select results_eq($$

@@ -32,7 +32,7 @@ REPORTS = {
 }
 # Longer than any delay or lease.
 PAUSE = 2 * HOUR
-MOST_ATTEMPTS = 1000
+MOST_ATTEMPTS = 1100
 
 
 def work(session: Session, handler: Callable[[int, Callable[[int], object]], str | None]) -> str:

@@ -175,6 +175,7 @@ def test_the_advice_can_be_pasted_whatever_the_name_of_the_lane(rdq: Rdq, db: Co
         db.execute("select rdq.pause_lane('q', %s, %s)", [lane, lane])
         lines = rdq("task", "why", task_id).stdout.splitlines()
         assert all(line.isprintable() for line in lines)
+        assert any(line.endswith("ambiguous_attempts 5, from its queue") for line in lines)
         script = lines[-1].replace("rdq-runner", r"printf '%s\0'")
         rdq(*subprocess.check_output(["bash", "-c", script]).decode().split("\0")[:-1])
         reasons = json.loads(rdq("task", "why", task_id, "--json").stdout)
