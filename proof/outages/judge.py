@@ -10,7 +10,6 @@ They know what the service and the chat have seen, and nothing of rdq's rules.
 """
 
 import math
-import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -22,7 +21,7 @@ from bench.outage.ladders import SIDEKIQ
 from bench.outage.story import HOUR, MINUTE, duration
 from proof.outages import final, on_call
 from proof.outages.life import Life, Message
-from proof.outages.service import Call
+from proof.outages.service import Call, names
 from proof.outages.world import HANDLER_FAULTS, REFUSALS, START, Job, World
 
 PROPERTIES: Final = (
@@ -311,14 +310,13 @@ def _corrects(life: Life, message: Message, job: Job) -> bool:
 
 def _has_met(life: Life, job: Job, message: Message) -> bool:
     """Tell whether a job has failed of the error that a message names."""
-
-    def shape(text: str | None) -> str:
-        return re.sub(r" for url.*|order \S+", "", text or "", flags=re.DOTALL)
-
     if job.handler not in message.handlers:
         return False
-    named = shape(message.event["message"])
-    return any(call.failure and shape(call.failure["message"]) == named for call in life.calls[job])
+    kind, words = message.event["error_type"], message.event["message"]
+    return any(
+        call.failure and call.failure["type"] == kind and names(f"{kind}: {words}", call.error)
+        for call in life.calls[job]
+    )
 
 
 def _calls(life: Life) -> Iterator[tuple[Job, Call]]:

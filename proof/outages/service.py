@@ -77,7 +77,7 @@ _TELLING_WORDS: Final[Mapping[Error | None, str]] = {
 
 def names(text: str, error: Error | None) -> bool:
     """Tell whether a text has the words or the status by which a person knows an error."""
-    return bool(re.search(_TELLING_WORDS.get(error, rf"\b{error} [-A-Z]"), text))
+    return bool(re.search(_TELLING_WORDS.get(error, rf"\b{error} [-A-Z]|\({error}\b"), text))
 
 
 @dataclass

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
 )
 
 // A sign is a link of a failure's "raised": what one error says of the other side. From these, the
@@ -51,12 +53,11 @@ func signOf(err error) (s sign) {
 	if number := field(err, "Number"); name == "mysql.MySQLError" && mysqlCodes[number.Uint()] != "" {
 		return sign{Codes: []string{mysqlCodes[number.Uint()]}}
 	}
-	if refusal, ok := errors.AsType[interface {
-		error
-		sqlError
-	}](err); ok && name == "pgconn.ConnectError" {
+	if name == "pgconn.ConnectError" {
 		// It joins the errors of all its tries, with and without TLS. None has sent a statement.
-		return sign{Codes: []string{refusal.SQLState()}}
+		if refusal, ok := errors.AsType[*pgconn.PgError](err); ok {
+			return sign{Codes: []string{refusal.SQLState()}}
+		}
 	}
 	if s.Status = statusOf(err); s.Status != 0 {
 		// The second version of AWS's SDK has the code in an error beneath the one with the status.
