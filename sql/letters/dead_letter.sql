@@ -66,6 +66,7 @@ the last row as `after`. Each dead letter is returned once, even if new ones arr
 - `lane`: the whole name of a lane. Without `queue`, it matches the lanes of that name in all queues.
 - `message`: a part of the last error''s message, within the first 200 characters, which are all that a dead letter keeps.
   It is literal text, in which upper and lower case differ. Where errors are redacted for you, it is a part of what you see.
+  A text with `<id>` or `<value>` matches the redacted message for everybody.
 - `where`, with `queue`: `FIELD=VALUE` as `rdq.in_common` writes them, such as `currency=NOR and customer.email=(absent)`. The `$.`
   may be left out. A value in quotes is a text, and `42` is the number or the text. Redacted fields never match. If no task has a field,
   `(absent)` warns, and is refused for a purge, a cancel or a patch that does not add it. It needs the capability `inspector`,

@@ -130,6 +130,9 @@ return rdq._cause_matches(
   and (filter ->> 'message' is null or case
     when not filter ? 'whole_in' or filter -> 'whole_in' ? letter.queue
       then rdq._contains(letter.message, filter ->> 'message')
+        -- A text that was copied from a chat, or from a viewer.
+        or rdq._from_chat(filter ->> 'message') ~ '<(id|value)>'
+          and rdq._redacted_contains(letter.message, filter ->> 'message')
     else rdq._redacted_contains(letter.message, filter ->> 'message')
   end)
   and (filter ->> 'since' is null or letter.dead_at >= rdq._bound(filter, 'since'))

@@ -40,7 +40,7 @@ select is(
 );
 select is(
   pg_temp.found_by($$ select queue from rdq.dlq_list('{"message": "card <id> was"}') $$),
-  'viewer:open,secret operator:secret admin:', 'and what they were shown'
+  'viewer:open,secret operator:open,secret admin:open,secret', 'and what a viewer was shown'
 );
 select is(
   pg_temp.found_by($$ select h ->> 'queue' as queue from rdq.search('card <id> was'), jsonb_array_elements(hits) h $$),

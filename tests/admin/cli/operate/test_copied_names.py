@@ -94,7 +94,7 @@ def test_a_copied_error_selects_its_tasks(rdq: Rdq, db: Connection, message: str
 
 
 def test_a_copied_address_is_found_and_erased(rdq: Rdq, db: Connection) -> None:
-    _, _, address = announced(db, "l", "kim@shop.example")
+    address, _, _ = announced(db, "kim@shop.example", "kim@shop.example")
     listed = rdq("dlq", "list", "--queue", "q", "--where", f'to="{address}"')
     assert "copied from a chat" in listed.stderr
     db.execute("select rdq.pause_queue('q', 'for kim@shop.example')")
