@@ -1,5 +1,6 @@
 """A move or a tool has lost indexes or tables of rdq."""
 
+import re
 from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
@@ -36,7 +37,8 @@ def test_the_doctors_advice_brings_back_every_index_and_key(installed, usual_dum
         for _, advice in run(FINDINGS):
             run(advice)
         assert run(FINDINGS) == []
-    assert dump(installed) == usual_dump
+    # The advice is one statement, so two indexes on hashes of keys have statistics again.
+    assert dump(installed) == re.sub(r"ALTER INDEX .* SET STATISTICS 0;\n", "", usual_dump)
 
 
 def test_a_renamed_key_and_an_index_of_the_users_are_no_loss(installed):
