@@ -71,7 +71,7 @@ def test_one_token_cannot_take_the_whole_pool(site: Site, api: Api) -> None:
 
 
 def test_the_oldest_unread_answer_is_dropped_when_there_are_too_many(site: Site, api: Api) -> None:
-    token, task = site.token(site.role("viewer")), site.value(BURY, site.queue())
+    token, task = site.token(site.role("inspector")), site.value(BURY, site.queue())
     site.db.execute(  # JSON needs six bytes for each of these characters
         "update rdq.attempt set stack = repeat(chr(1), 8000000) where task_id = %s", [task]
     )
