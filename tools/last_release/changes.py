@@ -44,6 +44,9 @@ STEPS: Final[dict[str, tuple[Edit, ...]]] = {
         Edit("docs/tutorial.md", "100 failed as AMBIGUOUS:", "100 are in doubt:"),
         Edit("docs/tutorial.md", "may do it\n         again", "may do it again"),
     ),
+    "They have the gist": (
+        Edit("docs/guides/events.md", "`KeyError: 'total'`", "`KeyError: \u2039value\u203a`"),
+    ),
     "The error of a missing queue has the command that creates it": tuple(
         Edit(
             f"tests/examples/tours/{language}/expected.txt",
