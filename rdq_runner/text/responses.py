@@ -4,11 +4,12 @@ A body may quote the payload or a secret. So it is kept only in the detail of a 
 not logged, is not part of an event, and does not count for the fingerprint.
 """
 
-import codecs
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from http import HTTPStatus
 from typing import Final
+
+import webencodings
 
 from rdq_runner.text import storable
 from rdq_runner.text.storable import Json
@@ -24,11 +25,7 @@ _WAIT_FIELDS: Final = re.compile(
 _KEPT_FIELDS: Final = re.compile(f"content-type|location|server|{_WAIT_FIELDS.pattern}")
 _CHALLENGE: Final = "www-authenticate"
 _CONTROLS: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
-# A stranger names the charset, and some of Python's codecs are not for text. Any other is UTF-8.
-_CHARSET: Final = re.compile(
-    r"charset=\"?(iso-8859-(?:15|[1-9])|windows-125[0-8]|utf-16[lb]e|shift_jis|euc-kr|gbk|big5)\b",
-    re.IGNORECASE | re.ASCII,
-)
+_CHARSET: Final = re.compile(r'charset="?([-\w]+)', re.IGNORECASE | re.ASCII)
 
 
 def detail(
@@ -56,10 +53,10 @@ def detail(
     if body is not None:
         ended = ended and len(body) <= BODY_BYTES
         charset = _CHARSET.search(headers.get("content-type", ""))
-        # The decoder drops an incomplete character at the end of a body that was cut.
-        decoder = codecs.getincrementaldecoder(charset[1] if charset else "utf-8")("replace")
-        start = decoder.decode(body[:BODY_BYTES], final=ended)
-        kept["body"] = text(start if ended else start + storable.CUT)
+        encoding = charset and webencodings.lookup(charset[1])
+        start, _ = webencodings.decode(body[:BODY_BYTES], encoding or "utf-8")
+        # A body may have been cut within a character.
+        kept["body"] = text(start if ended else start.removesuffix("\ufffd") + storable.CUT)
     return kept
 
 

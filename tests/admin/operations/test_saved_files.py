@@ -8,7 +8,7 @@ from rdq_admin.operations.parsing import files
 from rdq_admin.operations.parsing.payloads import MOST_LEVELS
 from tests.support.browsers import ENVIRONMENT, visitor
 
-MARKED = ("utf-8", "utf-16-le", "utf-16-be", "utf-32-le")
+MARKED = ("utf-8", "utf-16-le", "utf-16-be")
 UNMARKED = {"cp1252": "line 2 is not UTF-8", "utf-16-le": "UTF-16 without a byte order mark"}
 PAYLOAD = '{\n"name": "Zoë"}'
 TOML = "[queues.q]\r\n# Zoë\r\n\r\nmax_attempts = 3\r\n"

@@ -43,8 +43,8 @@ def as_type(payload: str | bytes, content_type: str) -> str | bytes:
     what = "UTF-8 text"
     saved = payload.encode(errors="surrogateescape") if isinstance(payload, str) else payload
     try:
-        if is_utf8(content_type) and (is_json(content_type) or not files.is_binary(saved)):
-            payload = text_or_bytes(files.decoded(saved).encode())
+        if is_utf8(content_type):
+            payload = files.decoded(saved)
         what = "JSON"
         if is_json(content_type):
             check_json(payload)

@@ -115,7 +115,7 @@ def _warn_of_fewer_attempts(
 def _check_size(session: CommandSession, queue: str, size: int) -> None:
     """Refuse a payload that is far too large before it is parsed and sent, which takes long."""
     most_bytes = session.call("max_payload_bytes", queue=queue)
-    if size > 4 * (most_bytes + 1):  # a file in UTF-32 shrinks to a quarter
+    if size > 2 * (most_bytes + 1):  # a file in UTF-16 shrinks to half
         raise CommandError(
             f'the payload has {size} bytes; queue "{queue}" accepts at most {most_bytes}',
             hint="Store the data elsewhere, and let the payload refer to it.",

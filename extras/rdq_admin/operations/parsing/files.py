@@ -1,6 +1,5 @@
-"""Reads the files that people save, on any system: as they are meant, or not at all."""
+"""Reads the files that people save: as UTF-8, as UTF-16 with a byte order mark, or not at all."""
 
-import codecs
 import gzip
 import io
 import itertools
@@ -10,15 +9,10 @@ import zlib
 from collections.abc import Iterator
 from typing import IO, Any, Final
 
-# UTF-32 comes first, because one of its marks begins with one of UTF-16.
-_MARKS: Final = {
-    codecs.BOM_UTF32_LE: "UTF-32",
-    codecs.BOM_UTF32_BE: "UTF-32",
-    codecs.BOM_UTF16_LE: "UTF-16",
-    codecs.BOM_UTF16_BE: "UTF-16",
-}
+import webencodings
+
 _GZIP: Final = b"\x1f\x8b"
-_PACKED: Final = {b"PK\3\4": "zip", b"\x28\xb5\x2f\xfd": "zstd", b"\xfd7zX": "xz", b"BZh": "bzip2"}
+_MARK_BYTES: Final = 3
 _UNDECODED: Final = re.compile("[\ud800-\udfff]")
 
 
@@ -37,23 +31,18 @@ def read(file: IO[bytes], most_bytes: int) -> bytes:
     return content
 
 
-def is_binary(content: bytes) -> bool:
-    """Whether a file is no text in any encoding that people save in."""
-    return b"\0" in content and not (content.startswith((*_MARKS,)) or _looks_wide(content))
-
-
 def decoded(content: bytes) -> str:
-    """Return the text of a file: UTF-8, or what its byte order mark says, without that mark.
-
-    Other encodings cannot be told apart, so they are not guessed.
+    """Return the text of a file, without its byte order mark.
 
     :raises ValueError: with the cause and the line, but with nothing of the content.
     """
-    encoding = _encoding(content)
     try:
-        return content.decode(encoding).removeprefix("\ufeff")
+        text: str = webencodings.decode(content, "utf-8", "strict")[0]
     except UnicodeDecodeError as error:
-        raise _undecodable(content.count(b"\n", 0, error.start) + 1, encoding) from None
+        raise _no_text(error.object.count(b"\n", 0, error.start) + 1) from None
+    if "\0" in text:
+        raise _no_text(text.count("\n", 0, text.index("\0")) + 1)
+    return text
 
 
 def lines(file: IO[bytes], most_characters: int) -> Iterator[tuple[int, str]]:
@@ -68,22 +57,18 @@ def lines(file: IO[bytes], most_characters: int) -> Iterator[tuple[int, str]]:
     stream: Any = file
     try:
         stream = io.BufferedReader(stream)
-        if stream.peek(4).startswith(_GZIP):
+        if stream.peek(_MARK_BYTES).startswith(_GZIP):
             stream = gzip.GzipFile(fileobj=stream)
-        head = stream.peek(4)
-        if packer := next((name for mark, name in _PACKED.items() if head.startswith(mark)), None):
-            raise ValueError(f"it is packed with {packer}; unpack it first")
-        encoding = _encoding(head)
+        _, encoding = webencodings.decode(stream.peek(_MARK_BYTES), "utf-8")
         # The decoder reads ahead, so its own error would come lines too early.
-        errors = "surrogateescape" if encoding == "UTF-8" else "surrogatepass"
-        text = io.TextIOWrapper(stream, encoding, errors)
+        text = io.TextIOWrapper(stream, encoding.name, "surrogateescape")
         for number in itertools.count(1):
             if not (line := text.readline(most_characters + 1)):
                 return
             if len(line) > most_characters:
                 raise ValueError(f"line {number} has more than {most_characters:,} characters")
-            if not line.isascii() and _UNDECODED.search(line):
-                raise _undecodable(number, encoding)
+            if "\0" in line or (not line.isascii() and _UNDECODED.search(line)):
+                raise _no_text(number)
             # Files that were joined have a byte order mark in the middle.
             if (line := line.removeprefix("\ufeff")).strip():
                 yield number, line
@@ -91,18 +76,8 @@ def lines(file: IO[bytes], most_characters: int) -> Iterator[tuple[int, str]]:
         raise ValueError(f"it is damaged or cut off, at line {number} or later") from None
 
 
-def _encoding(head: bytes) -> str:
-    encoding = next((name for mark, name in _MARKS.items() if head.startswith(mark)), "UTF-8")
-    if encoding == "UTF-8" and _looks_wide(head):
-        raise ValueError("it is binary, or UTF-16 without a byte order mark; save it as UTF-8")
-    return encoding
-
-
-def _undecodable(line: int, encoding: str) -> ValueError:
-    guess = ", but perhaps Windows-1252 or Latin-1" if encoding == "UTF-8" else ""
-    return ValueError(f"line {line} is not {encoding}{guess}; save it as UTF-8")
-
-
-def _looks_wide(content: bytes) -> bool:
-    """Whether it begins as ASCII does in UTF-16 or UTF-32: every other byte is zero."""
-    return b"\0\0" in (content[:4:2], content[1:4:2])
+def _no_text(line: int) -> ValueError:
+    return ValueError(
+        f"line {line} is not UTF-8, or has a zero byte. It may be Windows-1252, UTF-16 without a"
+        " byte order mark, a workbook or an archive; unpack it, or save it as UTF-8"
+    )

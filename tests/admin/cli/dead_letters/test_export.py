@@ -129,7 +129,6 @@ def test_a_file_is_read_however_it_was_saved(
         text.replace("\n", "\r\n").encode("utf-8-sig"),
         text.replace("\n", "\r").encode(),
         text.replace("\n", "\n\n\ufeff").rstrip("\n\ufeff").encode(),
-        text.encode("utf-32"),
         gzip.compress(text.encode("utf-16")),
     ):
         counts = json.loads(rdq("dlq", "import", "-", "--dsn", other, "--json", stdin=saved).stdout)
@@ -139,7 +138,7 @@ def test_a_file_is_read_however_it_was_saved(
         (text.encode("utf-16-le"), "UTF-16 without a byte order mark"),
         (text.encode("cp1252", "replace"), "line 1 is not UTF-8"),
         (gzip.compress(text.encode())[:-9], "damaged or cut off"),
-        (b"PK\3\4 and so on", "packed with zip"),
+        (b"PK\3\4\x14\0 and so on", "unpack it"),
         (json.dumps(json.loads(text.split("\n")[0]), indent=2).encode(), "jq -c"),
         (rdq("dlq", "list", "--jsonl").stdout_bytes, "line 1: this is no envelope"),
     ):
