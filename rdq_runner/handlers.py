@@ -409,14 +409,11 @@ class Handlers(Mapping[str, Handler]):
         - Hooks share one thread, in the order of their registration and outside those of `around`.
           While they are 1,000 attempts behind, the runner claims nothing. A runner that stops gives
           them its grace period, and up to ten seconds more.
-        - Each hook gets a copy of the context variables as the handler and the hooks of `around`
-          have left them. A callback and a child process leave none, and a timeout may leave none.
-        - Unless the attempt has succeeded, its connections and sessions are left out, so that a
-          hook cannot commit half of its work. That is each variable whose value has a method
-          ``commit`` or ``rollback``, or leads to one within three items or attributes. Sentry's
-          scope stays, and a large collection, such as a cache, is not searched. Give a request id a
-          variable of its own, and look up no session by it.
-        - The connection that rdq lends to a transactional handler is left out after a success too.
+        - After the success of a handler that is not transactional, each hook gets a copy of the
+          context variables as the handler and the hooks of `around` have left them. A callback and
+          a child process leave none.
+        - Otherwise it gets only Sentry's scope, so that it cannot commit half of an attempt's work.
+          Take a tenant or a request id from the `Task`, and look up no session by it.
         - An exception of a hook is logged by its type, and changes nothing else.
 
         :raises TypeError: `hook` is not such a function.

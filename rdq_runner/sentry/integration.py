@@ -1,8 +1,8 @@
 """Gives each attempt a scope of its own, and sends an event if the database says that it was last.
 
-That is known only after the report, in another thread. The hook there has the attempt's context
-variables, and so its scope. A scope cannot leave a child process, so a child builds the event of
-each failure, and the runner decides whether to send it.
+That is known only after the report, in another thread. The hook there finds the attempt's scope in
+its kept context. A scope cannot leave a child process, so a child builds the event of each failure,
+and the runner decides whether to send it.
 """
 
 import json
@@ -113,7 +113,7 @@ class _AttemptScope:
         process = partial(_process_attempt_event, str(task.id), task.handler)
         sentry_sdk.get_current_scope().add_event_processor(process)
         _has_scope.set(True)
-        keep_context(task)  # a later hook may fail, so that the handler never begins
+        keep_context(task)  # a timeout is reported before the handler has ended
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         self._stack.close()
@@ -137,7 +137,7 @@ class _ChildScope(_AttemptScope):
 
     def _build_event(self, error: BaseException) -> None:
         events: list[Any] = []
-        with _scopes_of_handler(), sentry_sdk.new_scope() as scope:
+        with _scopes_of_handler(self._task), sentry_sdk.new_scope() as scope:
             # This processor is the last. It returns None, so that nothing is sent from here.
             scope.add_event_processor(lambda event, _: events.append(event))
             _capture_anew(error, {})
@@ -159,9 +159,9 @@ class _KeepScopes:
 
 
 @contextmanager
-def _scopes_of_handler() -> Iterator[None]:
+def _scopes_of_handler(task: Task) -> Iterator[None]:
     with ExitStack() as stack:
-        if scopes := _last_scopes.get():
+        if scopes := context_of(task).get(_last_scopes):
             isolation, current = scopes
             stack.enter_context(use_isolation_scope(isolation))
             stack.enter_context(use_scope(current))
@@ -191,8 +191,8 @@ def _send_last_failure(task: Task, report: Report) -> None:
     if not (report.dead_reason and _active()):
         return
     tags, notes = {"rdq.dead_reason": report.dead_reason}, notes_of(task)
-    with _scopes_of_handler(), ExitStack() as stack:
-        if not _has_scope.get():  # no handler has run in this process
+    with _scopes_of_handler(task), ExitStack() as stack:
+        if _has_scope not in context_of(task):  # no handler has run in this process
             stack.enter_context(_AttemptScope(task))
         if report.error is not None:
             _capture_anew(report.error, tags)

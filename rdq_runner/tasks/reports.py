@@ -2,12 +2,10 @@
 
 import logging
 from collections.abc import Callable, Sequence
-from contextvars import Context
 from dataclasses import dataclass, field
 
-from rdq_runner.database.lending import Lendable
 from rdq_runner.database.rows import ReportResult
-from rdq_runner.tasks.attempt_context import context_of, notes_of, without
+from rdq_runner.tasks.attempt_context import context_of, notes_of, sentry_context_of
 from rdq_runner.tasks.calls import Fence
 from rdq_runner.tasks.hooks import name_of
 from rdq_runner.tasks.leases import Lease
@@ -60,25 +58,14 @@ def call_hooks(hooks: Sequence[AfterHook], lease: Lease, result: ReportResult | 
             error_type="SNOOZED" if isinstance(ending, Snoozed) else "RELEASED",
             message=ending.reason or "",
         )
+    # Any variable may lead to a connection. That of a failed attempt may have half of its writes,
+    # which a commit would keep. That of a transactional handler may be lent to another task by now.
+    is_safe = report.error_type is None and not lease.is_committed
+    context_for = context_of if is_safe else sentry_context_of
     for hook in hooks:
         try:
             with Fence():
-                _context_for_hook(lease, report).run(hook, lease.task, report)
+                context_for(lease.task).run(hook, lease.task, report)
         except BaseException as error:
             fields = {**lease.labels, "hook": name_of(hook), "error_type": type(error).__name__}
             log(logging.ERROR, "hook failed after the report", **fields)
-
-
-def _context_for_hook(lease: Lease, report: Report) -> Context:
-    context = context_of(lease.task)
-    if report.error_type is not None:
-        # Its transaction may have half of the attempt's writes, and a commit would keep them.
-        return without(context, _can_end_transaction)
-    if lease.is_committed:
-        # By now, rdq may have lent the handler's connection to another task.
-        return without(context, lambda kind: issubclass(kind, Lendable))
-    return context
-
-
-def _can_end_transaction(kind: type) -> bool:
-    return any(callable(getattr(kind, name, None)) for name in ("commit", "rollback"))

@@ -4,9 +4,8 @@ import pickle
 import sys
 from contextlib import contextmanager
 from contextvars import ContextVar, copy_context
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, replace
 from threading import Event
-from types import SimpleNamespace
 
 import psycopg
 import pytest
@@ -14,7 +13,6 @@ import sentry_sdk
 from django.utils.functional import SimpleLazyObject
 from sentry_sdk.transport import Transport
 from sqlalchemy.orm import Session
-from starlette.requests import Request
 
 from rdq_runner import Handlers, Runner, Snooze, Task, Transient
 from rdq_runner.worker import after_hooks
@@ -82,7 +80,7 @@ def test_a_slow_hook_holds_up_claims_but_no_report(rdq, monkeypatch, caplog):
 
 
 @pytest.mark.parametrize("is_async", [False, True])
-def test_each_hook_gets_a_copy_of_the_context_of_its_own_attempt(rdq, is_async):
+def test_each_hook_gets_a_copy_of_the_context_of_its_own_success(rdq, is_async):
     handlers, seen, user = Handlers(), [], ContextVar("user", default=None)
 
     def sign_in(task):
@@ -99,7 +97,7 @@ def test_each_hook_gets_a_copy_of_the_context_of_its_own_attempt(rdq, is_async):
     for payload in ("good", "bad", "nobody"):
         rdq.submit("q", "h", payload)
         rdq.run_one(handlers)
-    assert seen == ["good", "bad", None]
+    assert seen == ["good", None, None]
 
 
 @pytest.mark.parametrize("is_async", [False, True])
@@ -138,32 +136,12 @@ def test_a_hook_that_commits_does_not_keep_half_of_a_failed_transfer(rdq, db, is
     assert sorted(names) == ["PENDING", "SUCCEEDED", "alice", "bob"]
 
 
-@dataclass(slots=True)
-class Slotted:
-    held: object
-
-
-@dataclass
-class Plain:
-    held: object
-
-
-class Wrapper(Plain):
-    def __getattr__(self, name):
-        return getattr(self.held, name)
-
-
 @pytest.mark.parametrize("end", [None, Transient("down"), Snooze(7200)], ids=repr)
-def test_only_after_a_success_does_a_hook_get_connections_and_sessions(rdq, db, end):
+def test_without_a_success_a_hook_gets_no_variable_but_the_scope_of_sentry(rdq, db, end):
     scope, evaluated = sentry_sdk.Scope(), []
-    scope.set_extra("connection", db)
-    (request := Request({"type": "http"})).state.db = Session()
-    risky = [db, db.cursor(), Session(), {"db": db}, [db], (1, db), Slotted(db), Plain(db)]
-    risky += [SimpleNamespace(db=db), Wrapper(db), {"db": Wrapper(db)}]
-    risky += [Plain({"default": db}), Slotted(Plain(Session())), [{"db": db}], request]
-    harmless = ["request 7", None, scope, {"commit": 1}, SimpleNamespace(commit="75b5c95c"), Plain]
-    harmless += [SimpleLazyObject(lambda: evaluated.append(1)), {"scope": scope}]
-    variables = {ContextVar("any"): value for value in risky + harmless}
+    values = [scope, db, Session(), lambda: db, "request 7"]
+    values.append(SimpleLazyObject(lambda: evaluated.append(1)))
+    variables = {ContextVar("any"): value for value in values}
     handlers, seen = Handlers(), []
     handlers.after(lambda *_: seen.extend(id(v.get()) for v in variables if v in copy_context()))
 
@@ -177,45 +155,18 @@ def test_only_after_a_success_does_a_hook_get_connections_and_sessions(rdq, db, 
     rdq.create_queue("q", give_up_after="1 hour")
     rdq.submit("q", "h", "")
     rdq.run_one(handlers)
-    assert seen == [*map(id, harmless if end else risky + harmless)]
+    assert seen == [*map(id, [scope] if end else values)]
     assert not evaluated
 
 
-def test_a_large_cache_in_a_variable_is_not_searched_for_connections(rdq):
-    handlers, seen, searched, tenant = Handlers(), [], [], ContextVar("tenant")
-
-    class Price:
-        @property
-        def __dict__(self):
-            searched.append(self)
-            return {}
-
-    small, large = Price(), {number: Price() for number in range(2000)}
-    handlers.after(lambda *_: seen.append(tenant.get()))
-
-    @handlers.handler("h")
-    def leave(task):
-        tenant.set([small, large])
-        raise Transient("down")
-
-    rdq.submit("q", "h", "")
-    rdq.run_one(handlers)
-    assert (seen, searched) == ([[small, large]], [small])
-
-
-def test_after_a_success_a_hook_does_not_get_the_connection_that_rdq_has_lent(rdq, db):
+def test_after_a_success_a_hook_does_not_get_the_connection_that_rdq_has_lent(rdq):
     handlers, seen = Handlers(), []
-    lent, own = ContextVar("lent", default=None), ContextVar("own", default=None)
-    handlers.after(lambda *_: seen.append((lent.get(), own.get())))
-
-    @handlers.handler("h", transactional=True)
-    def leave(task, connection):
-        lent.set(connection)
-        own.set(db)
-
+    lent = ContextVar("lent", default=None)
+    handlers.after(lambda *_: seen.append(lent.get()))
+    handlers.handler("h", transactional=True)(lambda task, connection: lent.set(connection))
     rdq.submit("q", "h", "")
     with Runner(rdq.dsn, queues=["q"], handlers=handlers):
-        assert wait_until(lambda: seen) == [(None, db)]
+        assert wait_until(lambda: seen) == [None]
 
 
 def test_a_hook_does_not_get_what_a_hook_around_has_reset(rdq):
@@ -288,7 +239,7 @@ def test_the_guide_tells_sentry_once_of_each_death_and_not_of_retries_or_probes(
         *blocks("docs/guides/handlers.md", "python", "Report the last failure"),
         {"handlers": handlers},
     )
-    handlers.handler("h")(work)
+    handlers.handler("h")(lambda task: work(task, sentry_sdk.set_tag("shop", "north")))
     handlers.handler("slow", timeout=0.01)(lambda task: ended.wait())
     rdq.create_queue("q", max_attempts=2, recover=True)
     bad = rdq.submit("q", "h", "bad")
@@ -311,5 +262,5 @@ def test_the_guide_tells_sentry_once_of_each_death_and_not_of_retries_or_probes(
     assert sum(attempt.task_id == bad for attempt in attempts) > 2
     timeout, failure = sorted(events, key=lambda event: "exception" in event)
     assert "TimedOut" in timeout["message"]
-    assert failure["tags"]["task"] == str(bad)
+    assert (failure["tags"]["task"], failure["tags"]["shop"]) == (str(bad), "north")
     assert failure["exception"]["values"][0]["stacktrace"]["frames"][-1]["function"] == "work"
