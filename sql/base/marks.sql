@@ -1,7 +1,8 @@
 -- Marks: keys that rdq adds to the detail of an attempt, because they change how the task's attempts are counted.
 --
---   rdq_begun      true: the handler may have done a part of its work, although it was released, could not connect
---                  or was busy (_meets_itself). That ends a task which runs once (_once_verdict).
+--   rdq_begun      true: the handler may have done a part of its work, although it was released, could not connect,
+--                  was busy (_meets_itself) or got a 503 (_is_bare_503).
+--                  That ends a task which runs once (_once_verdict).
 --   rdq_busy       true: the failure was busy (busy.sql)
 --   rdq_progress   true: the attempt saved a new checkpoint, and the counts of the budget restart with it.
 --                  "snoozes": only the count of snoozes restarts (engine/progress.sql).

@@ -54,7 +54,9 @@ begin
       given.error_class := rdq._class_for_recovery(own, given.queue);
     end if;
     given.detail := rdq._without_marks(given.detail);
-    if own -> 'has_begun' = 'true' or given.error_class = 'TRANSIENT' and rdq._is_only_unsent(own, given.queue) then
+    if own -> 'has_begun' = 'true'
+      or given.error_class = 'TRANSIENT' and (rdq._is_only_unsent(own, given.queue) or rdq._is_bare_503(own, moment))
+    then
       given.detail := rdq._with_mark(given.detail, 'rdq_begun', 'true');
     elsif given.error_class = 'AMBIGUOUS' and failures[given.number] ? 'raised' then
       if rdq._is_busy_failure(failures[given.number], (rdq._queue(given.queue)).error_rules) then
@@ -137,6 +139,15 @@ begin
   );
 end
 $$;
+
+-- Tells whether a failure is a callback's 503 that has no response rule, and asks for no wait. A gateway such as Envoy
+-- answers so if it loses the receiver after it has passed the request on.
+create or replace function rdq._is_bare_503(failure jsonb, moment timestamptz) returns boolean
+language sql stable
+return case when failure ->> 'type' = 'http.503' and failure ->> 'class' is null and failure ? 'chains'
+  then (rdq._answer_waits(failure #> '{chains,0,0}', moment)).asked is null
+  else false
+end;
 
 -- Tells whether the work of a submitted failure may have been done, and its task runs once.
 create or replace function rdq._awaits_a_person(

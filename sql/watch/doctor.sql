@@ -97,7 +97,8 @@ as $$
 $$;
 
 -- Reports a logical subscription that replicates tasks into this database: a warning if workers are therefore kept from
--- claiming, and an info if rdq.work_on_subscriber lets them.
+-- claiming, and an info if rdq.work_on_subscriber lets them. It is an error if the subscription lacks a table, as after
+-- an upgrade without a refresh.
 create or replace function rdq._doctor_subscriber()
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -117,4 +118,13 @@ as $$
       '  -- make sure that no queue has workers on both sides'
   from rdq._subscription_of('rdq.due') s (name)
   where s.name is not null and rdq._holding_subscription() is null
+  union all
+  select
+    'error', 'subscriber', format('the subscription %I does not copy these tables, so a move would lose their rows: %s',
+      s.name, string_agg(t.name, ', ' order by t.name)),
+    format('alter subscription %I refresh publication;  -- first empty them here, and see that they are published', s.name)
+  from rdq._subscription_of('rdq.due') s (name)
+  cross join (select distinct 'rdq.' || e.table_name from rdq._expected_indexes() e) t (name)
+  where s.name is not null and rdq._subscription_of(to_regclass(t.name)) is null
+  group by s.name
 $$;

@@ -149,6 +149,19 @@ def test_a_queue_can_turn_ambiguous_failures_into_dead_letters_at_once(
     assert {request.fields["idempotency-key"] for request in receiver.requests} == {str(task)}
 
 
+def test_a_task_that_runs_once_is_sent_again_only_after_a_503_that_asks_to_wait(
+    queue: Callbacks, start: Start, receive: Receive
+) -> None:
+    queue.alter(ambiguous_attempts=1)
+    receiver = receive(in_turn(answer(503, "Retry-After: 0"), answer(503), answer(200)))
+    queue.set_endpoint(receiver.url)
+    start()
+    task = queue.send()
+    queue.wait_for("DEAD", task)
+    assert queue.task(task).dead_reason == "AMBIGUOUS"
+    assert len(receiver.requests) == 2
+
+
 def test_a_runner_sends_as_many_requests_at_once_as_it_has_slots(
     queue: Callbacks, start: Start, receive: Receive
 ) -> None:

@@ -24,6 +24,7 @@ select rdq.fail(task_id, claim_token, 'E', 'm') from rdq.claim('{redriven}', 'w'
 select from rdq.dlq_redrive('{"queue": "redriven"}', '{"canary": 3, "fail_fast": true}')
 """
 COMPLETE = "select rdq.complete(task_id, claim_token) from rdq.claim('{redriven}', 'w', %d)"
+LACKING = "select finding from rdq.doctor() where (severity, subject) = ('error', 'subscriber')"
 RUN = "select window_name, state, succeeded from rdq.run where filter ->> 'queue' = 'redriven'"
 ERRORS = "select sum(apply_error_count + sync_error_count) from pg_stat_subscription_stats"
 RECORDS = """
@@ -102,8 +103,11 @@ def test_replication_never_stops_and_the_subscriber_takes_over(pair):
         migrate(old.dsn(), LONGEST_SECONDS)
         work_on()
 
+        [(finding,)] = new.rows(LACKING)
+        assert "rdq.declared_policy" in finding
         new.as_superuser("alter subscription move refresh publication")
         new.await_copy()
+        assert bool(new.rows(LACKING)) == (what not in ("all tables", "tables in schema rdq"))
         work_on()
 
     wait_until(lambda: new.contents() == old.contents())

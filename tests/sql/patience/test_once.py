@@ -20,10 +20,12 @@ DOUBTFUL_FAILURES = {
     "busy": FAILURES[End.BUSY],
     "no connection": {"type": "ConnectionRefusedError", "chains": REFUSED},
     "no connection beside a transient error": {"chains": [*REFUSED, [{"class": "TRANSIENT"}]]},
+    "a gateway's 503": {"type": "http.503", "chains": [[{"status": 503, "headers": {}}]]},
 }
 HARMLESS_FAILURES = {
     "called transient": {"class": "TRANSIENT", "chains": REFUSED},
     "transient by its status": {"chains": [[{"type": "Error", "status": 429}]]},
+    "a 503 with a response rule": {"type": "http.503", "class": "TRANSIENT"},
     "transient by a rule": {"chains": [[{"type": "Ruled"}, {"unsent": True}]]},
 }
 REPORTS = DOUBTFUL_FAILURES | HARMLESS_FAILURES
