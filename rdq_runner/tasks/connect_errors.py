@@ -5,14 +5,11 @@ failure of a request was being handled. A certificate that the client has reject
 says nothing of what the handler or its client did before, so the database decides what follows.
 """
 
-import asyncio
 import errno
 import re
 import socket
 import ssl
-from collections.abc import Iterator
 from traceback import walk_tb
-from types import FrameType
 from typing import Any, Final
 
 # These wrap the same TimeoutError as a timeout of the answer does.
@@ -25,18 +22,17 @@ _CONNECT_TIMEOUTS: Final = frozenset(
         "urllib3.exceptions.ConnectTimeoutError",
     }
 )
-# Other clients raise the same exception before and after a request. Only its traceback tells them
-# apart: these functions connect, and send no request.
+# urllib, http.client and others raise the same exception before and after a request. Only its
+# traceback tells them apart: these documented functions, by package, connect and send no request.
 _CONNECTORS: Final = frozenset(
     {
-        "aiohttp.connector.connect",
-        "aiohappyeyeballs.impl.start_connection",
-        "asyncio.base_events.create_connection",
-        "asyncpg.connection.connect",
-        "gevent.socket.create_connection",
-        "http.client.connect",
-        "socket.create_connection",
-        "urllib3.util.connection.create_connection",
+        ("aiohappyeyeballs", "start_connection"),
+        ("asyncio", "create_connection"),
+        ("asyncpg", "connect"),
+        ("gevent", "create_connection"),
+        ("http", "connect"),
+        ("socket", "create_connection"),
+        ("urllib3", "create_connection"),
     }
 )
 # libpq, and asyncio for a host with several addresses, keep only the text of the system's error.
@@ -98,17 +94,16 @@ def lacks_ipv6(error: OSError) -> bool:
     """Whether an error says that this machine has no IPv6 address to connect from.
 
     The system reports a lack of free ports with the same number. A client that tries all addresses
-    of a host may keep only the last error, so only the socket that failed tells which it was.
+    of a host may keep only the last error, which does not say for which address it came.
     """
     if error.errno != errno.EADDRNOTAVAIL:
         return False
-    if isinstance(error.__cause__, OSError):  # aiohttp copies the number to its own exception
-        return lacks_ipv6(error.__cause__)
-    return any(
-        isinstance(held, socket.socket) and held.family == socket.AF_INET6
-        for _, frame in _calls(error)
-        for held in frame.f_locals.values()
-    )
+    try:
+        with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as probe:
+            probe.bind(("::1", 0))
+    except OSError:
+        return True
+    return False
 
 
 def _wrapped(error: BaseException) -> list[BaseException]:
@@ -143,25 +138,23 @@ def _is_failed_connect(error: BaseException) -> bool:
         issubclass(kind, (ConnectionRefusedError, socket.gaierror))
         or f"{kind.__module__}.{kind.__name__}" in _CONNECT_TIMEOUTS
         or (kind is OSError and bool(_OF_ASYNCIO.match(str(error))))
-        or (_is_out_of_reach(error) and any(name in _CONNECTORS for name, _ in _calls(error)))
+        or (_is_out_of_reach(error) and _comes_from_connector(error))
     )
 
 
 def _is_out_of_reach(error: BaseException) -> bool:
     """Whether an exception means that a host gave no answer, or that there was no way to it."""
-    if isinstance(error, asyncio.CancelledError):
-        # The total timeout of aiohttp cancels one request. A timeout of the handler's own may span
-        # several, and its traceback shows only one of them.
-        return next((name for name, _ in _calls(error)), None) == "aiohttp.client._request"
     if isinstance(error, OSError) and error.errno == errno.EADDRNOTAVAIL:
         return lacks_ipv6(error)
     return isinstance(error, TimeoutError) or getattr(error, "errno", None) in _NO_ROUTE
 
 
-def _calls(error: BaseException) -> Iterator[tuple[str, FrameType]]:
-    """Yield the module and name of each function that an exception has left, outermost first."""
-    for frame, _ in walk_tb(error.__traceback__):
-        yield f"{frame.f_globals.get('__name__')}.{frame.f_code.co_name}", frame
+def _comes_from_connector(error: BaseException) -> bool:
+    return any(
+        (str(frame.f_globals.get("__name__")).partition(".")[0], frame.f_code.co_name)
+        in _CONNECTORS
+        for frame, _ in walk_tb(error.__traceback__)
+    )
 
 
 def _is_harmless(earlier: BaseException | None) -> bool:

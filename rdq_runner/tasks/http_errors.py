@@ -4,7 +4,6 @@ No client is imported here. Their exceptions are recognized by name.
 """
 
 import time
-import traceback
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
@@ -37,15 +36,12 @@ class _Response(NamedTuple):
     ended: bool
 
 
-# These return what has arrived of a body, and whether that is all. The public ways could wait
-# for ever: the handler's timeout does not apply here, and its client may be closed.
+# These return what has arrived of a body, and whether that is all. They must not wait for the rest:
+# the handler's timeout does not apply here, and its client may be closed.
 
 
 def _of_aiohttp(error: Any) -> tuple[bytes, bool]:
-    # The exception does not have the response, but raise_for_status() is its method.
-    *_, (frame, _) = traceback.walk_tb(error.__traceback__)
-    response = frame.f_locals["self"]
-    return response._body or b"".join(response.content._buffer), response.content.is_eof()
+    return b"", False  # the exception does not have the response
 
 
 def _of_httpx(error: Any) -> tuple[bytes, bool]:
@@ -53,11 +49,14 @@ def _of_httpx(error: Any) -> tuple[bytes, bool]:
 
 
 def _of_requests(error: Any) -> tuple[bytes, bool]:
-    return bytes(error.response._content[: responses.BODY_BYTES + 1]), True  # False if not read
+    stream = error.response.raw
+    body = error.response.content if stream is None or stream.closed else None
+    return body or b"", bool(body)  # a stream that was closed unread looks empty
 
 
 def _of_urllib(error: Any) -> tuple[bytes, bool]:
     # urllib raises before the body arrives, and its handlers have a thread that can wait a moment.
+    # It has no public way to limit that wait.
     socket, body, until = error.fp.fp.raw._sock, b"", time.monotonic() + _BODY_SECONDS
     with suppress(OSError, HTTPException):
         while len(body) <= responses.BODY_BYTES and "content-encoding" not in error.headers:

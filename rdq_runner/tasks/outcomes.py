@@ -48,7 +48,8 @@ class HandlerError(Exception):
     2. It is an HTTP error, and the handler has ``http_errors``.
     3. The handler lists it, or a base class, in ``errors``.
     4. A connection that was never made is ``TRANSIENT``: it was refused, found no host or route, or
-       timed out while connecting. A connection that broke is ``AMBIGUOUS``.
+       timed out while connecting, for which aiohttp needs a ``sock_connect`` or ``connect`` limit.
+       A connection that broke is ``AMBIGUOUS``.
     5. One of the queue's ``error_rules`` matches it.
     6. A certificate that the client has rejected is ``TRANSIENT``. Anything else is ``AMBIGUOUS``,
        including ``TimeoutError``, ``SystemExit`` and ``MemoryError``.
@@ -75,7 +76,7 @@ class HandlerError(Exception):
     In `detail`, what is nested more than 32 deep becomes text. With ``http_errors``, it has the
     answer, as for a callback. The answer does not count for the cause, and is in no log or event.
     The runner does not fetch a body, so if you stream with httpx or requests, or raise in a hook,
-    read the body before ``raise_for_status()``. With aiohttp, the runner keeps what has arrived.
+    read the body before ``raise_for_status()``. The errors of aiohttp have no body.
     With urllib, it waits a quarter of a second, and keeps nothing compressed, read or closed.
 
     :param message: for people; recorded with the attempt, up to 4 KiB.

@@ -20,11 +20,18 @@ from rdq_runner.execution import coroutines
 from rdq_runner.tasks.shortages import handed_back, shortage
 from tests.runner.callbacks.conftest import Callbacks, Receive, Start
 from tests.runner.callbacks.receivers import answer
+from tests.support.ipv6 import pretend_ipv6
 from tests.support.waiting import FULL, wait_until
 
 NUMBERS = (errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS, errno.EADDRNOTAVAIL)
 
 
+@pytest.fixture
+def with_ipv6(monkeypatch: pytest.MonkeyPatch) -> None:
+    pretend_ipv6(monkeypatch, is_there=True)
+
+
+@pytest.mark.usefixtures("with_ipv6")
 @pytest.mark.parametrize("number", NUMBERS, ids=errno.errorcode.get)
 def test_a_handler_that_fails_for_lack_of_resources_is_released(
     queue: Callbacks, start: Start, caplog: pytest.LogCaptureFixture, number: int
@@ -50,6 +57,7 @@ def test_a_handler_that_fails_for_lack_of_resources_is_released(
     queue.wait_for("SUCCEEDED", task)
 
 
+@pytest.mark.usefixtures("with_ipv6")
 @pytest.mark.parametrize("number", NUMBERS, ids=errno.errorcode.get)
 def test_a_callback_that_fails_for_lack_of_resources_is_released(
     queue: Callbacks,
@@ -85,6 +93,7 @@ def test_a_callback_to_an_ipv6_address_without_ipv6_is_no_lack_of_resources(
         raise OSError(errno.EADDRNOTAVAIL, os.strerror(errno.EADDRNOTAVAIL))
 
     monkeypatch.setattr(socket.socket, "connect", fail)
+    pretend_ipv6(monkeypatch, is_there=False)
     queue.set_endpoint("http://[::1]/")
     start(allow_destinations=["::1"])
     task = queue.send()

@@ -25,6 +25,7 @@ from psycopg.types.json import Jsonb
 from rdq_runner import Ambiguous
 from rdq_runner.tasks.outcomes import describe
 from rdq_runner.tasks.shortages import shortage
+from tests.support.ipv6 import pretend_ipv6
 from tests.support.waiting import LONGEST_SECONDS
 
 HOST = "127.0.0.1"
@@ -163,8 +164,10 @@ def test_a_name_without_an_address_that_answers_is_unsent(client, addresses, clo
 
 
 @pytest.mark.parametrize("client", HTTP)
-def test_a_connect_that_times_out_is_unsent(client, full):
-    assert class_of(raised(lambda: HTTP[client](full, 0.2))) == "unsent"
+def test_a_connect_that_times_out_is_unsent_if_its_error_shows_that(client, full):
+    # The total timeout of aiohttp does not say how far its request has come.
+    expected = None if client == "aiohttp" else "unsent"
+    assert class_of(raised(lambda: HTTP[client](full, 0.2))) == expected
 
 
 @pytest.mark.parametrize("client", HTTP)
@@ -194,6 +197,7 @@ def without_ipv6(monkeypatch, number):
 
     monkeypatch.setattr(socket, "getaddrinfo", look_up)
     monkeypatch.setattr(socket.socket, "connect", fail)
+    pretend_ipv6(monkeypatch, is_there=False)
 
 
 @pytest.mark.parametrize("client", HTTP)
@@ -211,6 +215,7 @@ def test_a_lack_of_ports_is_a_shortage(client, closed, monkeypatch):
         raise OSError(errno.EADDRNOTAVAIL, "no port is free")
 
     monkeypatch.setattr(socket.socket, "connect", fail)
+    pretend_ipv6(monkeypatch, is_there=True)
     assert "no port is free" in shortage(raised(lambda: HTTP[client](closed)))
 
 

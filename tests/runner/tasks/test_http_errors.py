@@ -227,28 +227,24 @@ def test_nobody_waits_for_the_rest_of_an_answer(detail):
     def streaming_requests(url):
         requests.get(url, stream=True).raise_for_status()
 
+    def closing_requests(url):
+        with requests.get(url, stream=True) as response:
+            response.raise_for_status()
+
     def streaming_httpx(url):
         with httpx.stream("GET", url, verify=False, timeout=LONGEST_SECONDS) as response:
             response.raise_for_status()
 
     for get, expected in {
         streaming_requests: None,
+        closing_requests: None,
         streaming_httpx: None,
         with_urllib: None,
         urllib.request.urlopen: f"no{CUT}",
-        with_aiohttp: f"no{CUT}",
+        with_aiohttp: None,
     }.items():
         assert detail(get, b"no", "Content-Length: 100").get("body") == expected
     assert "body" not in detail(urllib.request.urlopen, b"", "Content-Length: 100")
-
-
-def test_an_answer_that_the_handler_has_read_with_aiohttp_is_kept(detail):
-    async def get(url):
-        async with aiohttp.ClientSession() as session, session.get(url) as response:
-            await response.text()
-            response.raise_for_status()
-
-    assert detail(lambda url: asyncio.run(get(url)), b"no such zip")["body"] == "no such zip"
 
 
 def test_the_handler_has_the_last_word(partner, failure):
