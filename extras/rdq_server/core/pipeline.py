@@ -1,9 +1,9 @@
 """A connection that sends a whole transaction in one round trip.
 
-It uses libpq's pipeline mode through `psycopg.pq`. psycopg's own pipeline needs a cursor for each
-statement, and when it is cancelled it waits for the database, which may be silent. Without a
-cursor, values are converted by the methods of `psycopg.abc.Transformer`, which psycopg exports but
-does not document.
+It uses libpq's pipeline mode through `psycopg.pq`. psycopg's own `pipeline()` needs a cursor and a
+write for each statement, which costs the server a quarter to a half more CPU time for a submit. And
+when it is cancelled it waits for the database, which may be silent. Without a cursor, values are
+converted by the methods of `psycopg.abc.Transformer`, which psycopg exports but does not document.
 """
 
 import asyncio
