@@ -6,7 +6,8 @@
 ARG BASE=python:3.15-slim-trixie
 
 FROM ${BASE} AS build
-# --build-arg EXTRAS=server,grpc,kafka adds gRPC, and the client of a broker for rdq-runner intake.
+# --build-arg EXTRAS=server,grpc,mtls,kafka adds gRPC, client certificates, and the client of a
+# broker for rdq-runner intake.
 ARG EXTRAS=server
 WORKDIR /source
 COPY . .

@@ -4,6 +4,7 @@ import base64
 import codecs
 import os
 import ssl
+import subprocess
 import sys
 from datetime import UTC, datetime
 
@@ -18,11 +19,19 @@ from rdq_runner.callbacks import certificate_files, certificates
 from rdq_runner.callbacks.certificates import Certificates
 from rdq_runner.callbacks.egress import Egress
 from rdq_runner.callbacks.proxy import Proxy
+from rdq_runner.text.extras import install_command
 
 AUTHORITY = trustme.CA()
-OURS, OTHER = AUTHORITY.issue_cert("ours"), AUTHORITY.issue_cert("other")
-CHAIN, KEY = OURS.cert_chain_pems[0].bytes(), OURS.private_key_pem.bytes()
+OURS, OTHER = AUTHORITY.create_child_ca().issue_cert("ours"), AUTHORITY.issue_cert("other")
+OWN, INTERMEDIATE = (pem.bytes() for pem in OURS.cert_chain_pems)
+CHAIN, KEY = OWN + INTERMEDIATE, OURS.private_key_pem.bytes()
 PRIVATE = formats.load_pem_private_key(KEY, None)
+
+
+def as_pkcs8(issued):
+    key = formats.load_pem_private_key(issued.private_key_pem.bytes(), None)
+    form = formats.PrivateFormat.PKCS8
+    return key.private_bytes(formats.Encoding.PEM, form, formats.NoEncryption())
 
 
 def encrypted(form):
@@ -35,6 +44,9 @@ def without_a_line(pem):
 
 SAVED = {
     "key first": KEY + CHAIN,
+    "intermediate first": INTERMEDIATE + KEY + OWN,
+    "PKCS#8": CHAIN + as_pkcs8(OURS),
+    "empty lines": (CHAIN + KEY).replace(b"\n", b"\n\n"),
     "byte order marks": codecs.BOM_UTF8 + CHAIN + codecs.BOM_UTF8 + KEY,
     "CRLF": (CHAIN + KEY).replace(b"\n", b"\r\n"),
     "UTF-16": (CHAIN + KEY).decode().encode("utf-16"),
@@ -56,14 +68,15 @@ BAD = [
     ("crt", os.mkdir, "is a directory"),
     ("key", os.mkfifo, "is not a regular file"),
     ("crt", b"\n", "is empty"),
-    ("crt", ssl.PEM_cert_to_DER_cert(CHAIN.decode()), "is DER"),
-    ("crt", BUNDLE, "is DER or PKCS#12"),
+    ("crt", ssl.PEM_cert_to_DER_cert(OWN.decode()), "is not PEM; convert DER"),
+    ("crt", BUNDLE, "is not PEM; convert DER or PKCS#12"),
     ("key", base64.b64encode(KEY), "is not PEM"),
     ("crt", KEY, "has no certificate"),
     ("crt", CHAIN + CHAIN[:200], "is cut off"),
+    ("crt", CHAIN[:-3], "is cut off"),
     ("crt", without_a_line(CHAIN), "has a damaged certificate"),
     ("key", without_a_line(KEY), "has a damaged private key"),
-    ("key", KEY.replace(b"\n", b"\n> "), "is damaged"),
+    ("key", KEY.replace(b"\n", b"\n> "), "has a damaged private key"),
     ("key", CHAIN, "has no private key"),
     ("key", KEY + RSA_KEY, "has several private keys"),
     ("key", OTHER.private_key_pem.bytes(), "has a key that does not match"),
@@ -87,7 +100,7 @@ def folder(tmp_path, monkeypatch):
 def test_a_file_works_as_people_save_it(folder, form):
     (folder / "both").write_bytes(SAVED[form])
     found = Certificates(["bank.test=both"]).for_host("bank.test", 443)
-    assert (found.chain, found.key) == (CHAIN, KEY)
+    assert (found.chain, found.key) == (CHAIN, as_pkcs8(OURS))
     assert "KEY" not in repr(found)
 
 
@@ -107,11 +120,29 @@ def test_a_bad_file_is_refused_at_the_start_by_name_and_cause(folder, name, cont
     assert KEY.decode().splitlines()[1] not in str(refused.value)
 
 
-@pytest.mark.parametrize("year", [2001, 2049, 2050])
-def test_the_expiry_is_read_in_both_forms_of_time(folder, year):
-    expires = datetime(year, 2, 3, 4, 5, 6, tzinfo=UTC)
+@pytest.mark.parametrize("algorithm", ["ed25519", "rsa-pss"])
+def test_a_key_of_a_rarer_algorithm_works(algorithm):
+    command = f"openssl req -x509 -newkey {algorithm} -nodes -keyout key -out crt -subj /CN=ours"
+    subprocess.run(command.split(), check=True, capture_output=True)
+    assert Certificates(["bank.test=crt,key"]).for_host("bank.test", 443)
+
+
+def test_only_a_runner_with_a_certificate_needs_the_extra():
+    program = (
+        "import sys; sys.modules['cryptography'] = None; from rdq_runner import Handlers, Runner;"
+        "Runner(queues=['q'], handlers=Handlers()); print('made');"
+        "Runner(queues=['q'], handlers=Handlers(), client_certificates=['bank.test=crt,key'])"
+    )
+    ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
+    assert ended.stdout == "made\n"
+    assert ended.stderr.endswith(f"needs an extra: {install_command('mtls')}\n")
+
+
+def test_the_expiry_is_that_of_the_keys_certificate(folder):
+    expires = datetime(2049, 2, 3, 4, 5, 6, tzinfo=UTC)
     issued = AUTHORITY.issue_cert("ours", not_after=expires)
-    issued.private_key_and_cert_chain_pem.write_to_path(folder / "both")
+    AUTHORITY.cert_pem.write_to_path(folder / "both")
+    issued.private_key_and_cert_chain_pem.write_to_path(folder / "both", append=True)
     assert certificate_files.load(folder / "both", folder / "both").expires == expires
 
 
@@ -163,7 +194,7 @@ def test_half_a_renewal_keeps_the_old_certificate(folder, monkeypatch, caplog):
     assert ours.for_host("bank.test", 443) is old
     assert "client certificate not reloaded" in caplog.text
     OTHER.private_key_pem.write_to_path(folder / "key")
-    assert ours.for_host("bank.test", 443).key == OTHER.private_key_pem.bytes()
+    assert ours.for_host("bank.test", 443).key == as_pkcs8(OTHER)
 
 
 @pytest.mark.parametrize("password", ["a/b#c@d:e", "a%2Fb%23c%40d%3Ae"])
