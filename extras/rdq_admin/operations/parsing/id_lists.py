@@ -15,19 +15,18 @@ from rdq_admin.operations.parsing import files, ids
 
 _MOST_BYTES: Final = 100 * 1024 * 1024
 _JSON: Final = re.compile(r'\s*(?:\[\s*[]["{]|\{\s*"[^"]*"\s*:)')
-_SPACE: Final = re.compile(r"\s*")
+_NOT_SPACE: Final = re.compile(r"\S")
 _PART_OF_ID: Final = re.compile("[0-9a-f]{8}-[0-9a-f]{4}|[0-9a-f]{20}", re.IGNORECASE)
 # A line of psql's expanded display, or of --wide.
-_FIELD: Final = re.compile(r"(?:[|│] )?(task_id|id)(?: *[|│] *| {2,}|$)(.*?)[ |│]*")
+_FIELD: Final = re.compile(r"(?:\| )?(task_id|id)(?: *\| *| {2,}|$)(.*?)[ |]*")
 # What psql, spreadsheets and rdq write around the rows.
 _FRAME: Final = re.compile(
     r'[-+=:|,;"\s─-╿]*|\(\d+ \w+\)|sep=.|Time: \d.*|use --wide .*|[-+─-╿]*\[ RECORD \d+ \].*'
 )
-_COLUMNS: Final = "  "
-_DELIMITERS: Final = ("|", "│", "\t", ";", ",", _COLUMNS)
-_ANY_DELIMITER: Final = re.compile(r"[|│\t;]|(?<=\S) {2,}(?=\S)")
-
-_Row = tuple[int, list[str]]
+_ADVICE: Final = "give one id a line, or a heading with a column task_id"
+_GAP: Final = "  "
+_CSV_DELIMITERS: Final = (",", ";", "\t")
+_ANY_DELIMITER: Final = re.compile(r"[|\t;]|(?<=\S) {2,}(?=\S)")
 
 
 def read_ids(file: IO[bytes]) -> list[UUID]:
@@ -39,31 +38,28 @@ def read_ids(file: IO[bytes]) -> list[UUID]:
     text = files.decoded(files.read(file, _MOST_BYTES)).replace("\ufeff", "")
     if _JSON.match(text):
         return [*_from_json(text)]
-    lines = re.split(r"\r*\n|\r", text)
+    lines = re.split(r"\r*\n|\r", text.replace("│", "|"))
     first = next((n for n, line in enumerate(lines) if _PART_OF_ID.search(line)), len(lines))
     # Above a heading may be a title.
     for start, line in enumerate(lines[:first]):
         if "[ RECORD " in line:
             break
-        for delimiter in _DELIMITERS:
-            names = [_name(cell) for cell in _split(line, delimiter)]
-            if len(names) > 1 and _id_name(names):
+        for delimiter in (*_CSV_DELIMITERS, "|", _GAP):
+            if _id_name([*map(_name, _split(line, delimiter))]):
                 return [*_from_table(lines, start, delimiter)]
-        if _id_name([_name(line)]):
-            return [*_from_bare_rows(lines, start + 1)]
     fields = map(_FIELD.fullmatch, lines[first : first + 100])
     if any(field and _is_id(field[2]) for field in fields):
         return [*_from_records(lines)]
-    return [*_from_bare_rows(lines, 0)]
+    return [*_from_bare_rows(lines)]
 
 
 def _from_json(text: str) -> Iterator[UUID]:
     """Read an array of ids or of objects, or JSON Lines."""
     decoder = json.JSONDecoder(object_pairs_hook=_id_members, parse_int=float)
     number = end = 0
-    while (end := _end_of_space(text, end)) < len(text):
+    while following := _NOT_SPACE.search(text, end):
         try:
-            value, end = decoder.raw_decode(text, end)
+            value, end = decoder.raw_decode(text, following.start())
         except json.JSONDecodeError as error:
             raise ValueError(f"line {error.lineno} is not JSON, or is cut off") from None
         except RecursionError:
@@ -73,11 +69,6 @@ def _from_json(text: str) -> Iterator[UUID]:
             if item == ():
                 raise ValueError(f"item {number} has no member task_id")
             yield _the_id(item if isinstance(item, tuple) else [item], f"item {number}")
-
-
-def _end_of_space(text: str, start: int) -> int:
-    space = _SPACE.match(text, start)
-    return space.end() if space else start
 
 
 def _id_members(pairs: list[tuple[str, Any]]) -> tuple[Any, ...]:
@@ -97,7 +88,9 @@ def _from_records(lines: list[str]) -> Iterator[UUID]:
             found = _the_id(values, f"line {number}")
             if len(values) == 1:
                 yield found
-        elif not line.startswith((" ", "|", "│")) and _is_frame(line):
+        elif _is_id(_ANY_DELIMITER.split(line)[0]) and not line.startswith(" "):
+            raise ValueError(f"line {number} has an id without the name of its field")
+        elif not line.startswith((" ", "|")) and _is_frame(line):
             values = []
 
 
@@ -105,17 +98,12 @@ def _from_table(lines: list[str], start: int, delimiter: str) -> Iterator[UUID]:
     """Read the rows below the heading in the line `start`."""
     heading = [_name(cell) for cell in _split(lines[start], delimiter)]
     places = [place for place, name in enumerate(heading) if name == _id_name(heading)]
-    is_screen = delimiter == _COLUMNS and any(line.startswith("─") for line in lines[: start + 5])
-    rows = (
-        _quoted_rows(lines, start + 1, delimiter)
-        if delimiter in "\t;,"
-        else ((n, _split(line, delimiter)) for n, line in enumerate(lines, 1) if n > start + 1)
-    )
-    for number, cells in rows:
+    is_screen = delimiter == _GAP and any(line.startswith("─") for line in lines[: start + 5])
+    for number, cells in _rows(lines, start + 1, delimiter):
         line = lines[number - 1]
         values = [cells[place] if place < len(cells) else "" for place in places]
         # psql marks a cell that goes on in the next line, and rdq indents the rest of a row.
-        goes_on = delimiter in "|│" and re.search(r"[+↵](?:[|│]|$)", lines[number - 2])
+        goes_on = delimiter == "|" and re.search(r"[+↵](?:\||$)", lines[number - 2])
         if (goes_on and not "".join(values).strip()) or (is_screen and line.startswith(" ")):
             continue
         if not _is_id(values[0]) and (_is_frame(line) or [*map(_name, cells)] == heading):
@@ -125,53 +113,40 @@ def _from_table(lines: list[str], start: int, delimiter: str) -> Iterator[UUID]:
                 f"line {number} has {len(cells)} columns and the heading {len(heading)},"
                 " so it is not clear which id is the task's"
             )
-        if any(map(_is_id, cells[len(heading) :])) and delimiter != _COLUMNS:
+        if any(map(_is_id, cells[len(heading) :])) and delimiter != _GAP:
             raise ValueError(f"line {number} has an id in a column that has no heading")
         yield _the_id(values, f"line {number}")
 
 
-def _from_bare_rows(lines: list[str], start: int) -> Iterator[UUID]:
+def _from_bare_rows(lines: list[str]) -> Iterator[UUID]:
     """Read rows whose columns have no names. Each must have one id, and in the same column."""
     column = None
-    joined = [_ANY_DELIMITER.sub(",", line) for line in lines]
-    for number, cells in _quoted_rows(joined, start, ","):
-        line = lines[number - 1]
-        found = _ids_by_column(cells)
-        if not found and (_is_frame(line) or _id_name([_name(line)])):
-            continue
-        if not found and 0 not in (found := _ids_by_column(line.split())):
-            raise ValueError(
-                f"line {number} has no whole task id, and is no heading with a column task_id"
-            )
-        (place, task_id), *others = found.items()
-        if others:
-            raise ValueError(
-                f"line {number} has several ids; give one a line, or a heading with task_id"
-            )
-        if column not in (None, place):
-            raise ValueError(
-                f"line {number} has its id in another column than the lines above it;"
-                " give a heading with task_id"
-            )
-        column = place
-        yield task_id
+    for number, cells in _rows([_ANY_DELIMITER.sub(",", line) for line in lines], 0, ","):
+        match [place for place, cell in enumerate(cells) if _is_id(cell)]:
+            case [place] if column in (None, place):
+                column = place
+                yield ids.whole_id(cells[place])
+            case [_]:
+                raise ValueError(f"line {number} has its id in another column; {_ADVICE}")
+            case [_, *_]:
+                raise ValueError(f"line {number} has several ids; {_ADVICE}")
+            case [] if not _is_frame(lines[number - 1]):
+                raise ValueError(f"line {number} has no whole task id; {_ADVICE}")
 
 
-def _ids_by_column(cells: list[str]) -> dict[int, UUID]:
-    digits = (ids.digits(cell) if len(cell) >= 32 else "" for cell in cells)
-    return {place: UUID(found) for place, found in enumerate(digits) if len(found) == 32}
-
-
-def _quoted_rows(lines: list[str], start: int, delimiter: str) -> Iterator[_Row]:
-    """Yield the rows of CSV, each with the number of its first line."""
+def _rows(lines: list[str], start: int, delimiter: str) -> Iterator[tuple[int, list[str]]]:
+    """Yield the cells of each row, with the number of its first line."""
+    number = start + 1
+    if delimiter not in _CSV_DELIMITERS:
+        yield from enumerate((_split(line, delimiter) for line in lines[start:]), number)
+        return
     rest = (f"{line}\n" for line in lines[start:])
     reader = csv.reader(rest, delimiter=delimiter, skipinitialspace=True)
-    number = start + 1
     try:
         for cells in reader:
             # A quote that is only a part of a message would swallow the rows up to the next one.
-            for line in lines[number : start + reader.line_num]:
-                if any(map(_is_id, line.split(delimiter))):
+            for cell in cells:
+                if "\n" in cell and any(map(_is_id, re.split(f"[\n{delimiter}]", cell))):
                     raise ValueError(f"line {number} opens a quote, and further ids are within it")
             yield number, cells
             number = start + reader.line_num + 1
@@ -180,7 +155,7 @@ def _quoted_rows(lines: list[str], start: int, delimiter: str) -> Iterator[_Row]
 
 
 def _split(line: str, delimiter: str) -> list[str]:
-    return re.split(" {2,}", line.strip()) if delimiter == _COLUMNS else line.split(delimiter)
+    return re.split(" {2,}", line.strip()) if delimiter == _GAP else line.split(delimiter)
 
 
 def _name(cell: str) -> str:
