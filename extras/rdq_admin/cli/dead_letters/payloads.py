@@ -44,7 +44,7 @@ def as_type(payload: str | bytes, content_type: str) -> str | bytes:
     saved = payload.encode(errors="surrogateescape") if isinstance(payload, str) else payload
     try:
         if is_utf8(content_type):
-            payload = files.decoded(saved)
+            payload = text_or_bytes(files.decoded(saved).encode())
         what = "JSON"
         if is_json(content_type):
             check_json(payload)

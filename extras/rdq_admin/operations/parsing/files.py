@@ -40,8 +40,9 @@ def decoded(content: bytes) -> str:
         text: str = webencodings.decode(content, "utf-8", "strict")[0]
     except UnicodeDecodeError as error:
         raise _no_text(error.object.count(b"\n", 0, error.start) + 1) from None
-    if "\0" in text:
-        raise _no_text(text.count("\n", 0, text.index("\0")) + 1)
+    # Without a mark, ASCII in UTF-16 is valid UTF-8 that has a zero beside each character.
+    if text[:4].count("\0") > 1:
+        raise _no_text(1)
     return text
 
 
@@ -78,6 +79,6 @@ def lines(file: IO[bytes], most_characters: int) -> Iterator[tuple[int, str]]:
 
 def _no_text(line: int) -> ValueError:
     return ValueError(
-        f"line {line} is not UTF-8, or has a zero byte. It may be Windows-1252, UTF-16 without a"
-        " byte order mark, a workbook or an archive; unpack it, or save it as UTF-8"
+        f"line {line} is not UTF-8 text, but perhaps Windows-1252, UTF-16 without a byte order"
+        " mark, a workbook or an archive; unpack it, or save it as UTF-8"
     )
