@@ -32,7 +32,7 @@ from rdq_admin.operations.wording.erasures import doubts_first, fields, is_resum
 _MOST_SHOWN: Final = 10
 _MOST_KEPT: Final = 100
 _MOST_BYTES: Final = 2**20
-_TABLE: Final = re.compile(r"""^["']|[,;]""")
+_TABLE: Final = re.compile(r"""^(["'`]|# )|[,;]""")
 _HEADING: Final = re.compile(r"(?i)((customer|user)[ _]?)?(e?-?mail|address|name|id|term|)(e?s)?$")
 _OTHERS: Final = (
     "may be somebody else's: only an error quotes a term, or it is part of a longer word, number,"
@@ -96,10 +96,10 @@ def _from_stdin() -> list[str]:
     if not (terms := [line for line in lines if line]):
         raise click.BadParameter("stdin has no term")
     for number, term in enumerate(terms, 1):
-        if _TABLE.search(term) or not term.isprintable() or (number == 1 and _HEADING.match(term)):
+        if _TABLE.search(term) or not term.isprintable() or _HEADING.match(term):
             raise click.BadParameter(
-                f"term {number} of stdin is a heading, or has quotes, columns or an invisible"
-                " character; give one bare term a line, or give this one as an argument"
+                f"term {number} of stdin is a heading or a comment, or has quotes, columns or an"
+                " invisible character; give one bare term a line, or this one as an argument"
             )
     return terms
 
