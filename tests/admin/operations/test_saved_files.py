@@ -1,6 +1,7 @@
 """Files as other systems save them give the result of a clean file, or a message with the cause."""
 
 import io
+import zipfile
 
 import pytest
 
@@ -11,7 +12,7 @@ from tests.support.browsers import ENVIRONMENT, visitor
 MARKED = ("utf-8", "utf-16-le", "utf-16-be")
 UNMARKED = {"cp1252": "line 2 is not UTF-8", "utf-16-le": "UTF-16 without a byte order mark"}
 PAYLOAD = '{\n"name": "Zoë"}'
-TOML = "[queues.q]\r\n# Zoë\r\n\r\nmax_attempts = 3\r\n"
+TOML = "[queues.q]\n# Zoë\n\nmax_attempts = 3\n"
 NDJSON = {"Content-Type": "application/x-ndjson"}
 AS_JSON = ("--content-type", "application/json")
 
@@ -24,17 +25,36 @@ def payload(db, task):
     return db.execute("select payload from rdq.payload(%s)", [task]).fetchone()[0]
 
 
-def test_the_configuration_file_may_have_a_byte_order_mark(rdq, db, tmp_path):
-    file = tmp_path / "rdq.toml"
-    for attempts, encoding in enumerate(MARKED, 1):
-        file.write_bytes(f"\ufeff{TOML}".replace("3", str(attempts)).encode(encoding))
-        rdq("apply", "--config", file)
-        assert db.execute("select max_attempts from rdq.queues").fetchone() == (attempts,)
-    file.write_text(f"\ufeff{TOML}\ufeff[queues.joined]", encoding="utf-8")
+def workbook():
+    with zipfile.ZipFile(saved := io.BytesIO(), "w") as archive:
+        archive.writestr("xl/workbook.xml", "<workbook/>")
+    return saved.getvalue()
+
+
+def test_every_kind_of_file_reads_as_a_clean_one_or_its_fault_is_named(rdq, db, dead, tmp_path):
+    [task], file = dead.letters(payload='"Zoë Berg"', message="Zoë"), tmp_path / "saved"
+    listed = f"task_id;name\n{task};Zoë\n"
+    for command, clean, result, read, refused in (
+        (f"apply --dry-run --config {file}", TOML, "max_attempts = 3", 3, 1),
+        ("dlq purge --dry-run --json --ids-from -", listed, '"matched": 1', 3, 2),
+        ("dlq import -", rdq("dlq", "export").stdout, "1 already known", 0, 1),
+        ("erase --dry-run -", "Zoë Berg\nnobody\n", "term 1: 1 task", 3, 2),
+        ("submit payments h", PAYLOAD, "", 0, 1),
+    ):
+        windows = "\ufeff" + clean.replace("\n", "\r\n") + "\r\n"
+        for saved in (clean.encode(), *map(windows.encode, MARKED)):
+            file.write_bytes(saved)
+            assert result in rdq(*command.split(), stdin=saved, exits=read).output
+        for saved in (*map(clean.encode, (*UNMARKED, "utf-32")), workbook()):
+            file.write_bytes(saved)
+            assert "save it as UTF-8" in rdq(*command.split(), stdin=saved, exits=refused).output
+    names = "select payload ->> 'name' from rdq.payloads where task_id <> %s"
+    assert db.execute(names, [task]).fetchall() == [("Zoë",)] * (1 + len(MARKED))
+
+
+def test_configuration_files_may_be_joined(rdq, tmp_path):
+    (file := tmp_path / "rdq.toml").write_text(f"\ufeff{TOML}\ufeff[queues.joined]", "utf-8")
     assert "joined" in rdq("apply", "--config", file).output
-    for encoding, cause in UNMARKED.items():
-        file.write_bytes(TOML.encode(encoding))
-        assert cause in rdq("apply", "--config", file, exits=1).output
 
 
 def test_a_deep_or_huge_configuration_file_is_refused(rdq, tmp_path):
