@@ -179,7 +179,7 @@ def test_options_that_edit_are_refused_with_a_filter(
     assert dead.count() == 2
 
 
-@pytest.mark.parametrize("content", [b'{"order": 43}\n', b"a\0b", b"\0\xff\x1b", "\xe4\n".encode()])
+@pytest.mark.parametrize("content", [b'{"order": 43}\n', b"a\0b", "\xe4\n".encode()])
 def test_a_payload_from_a_file_is_kept_byte_for_byte(
     rdq: Rdq, dead: Dead, db: Connection, tmp_path: Path, content: bytes
 ) -> None:
@@ -195,6 +195,16 @@ def test_a_payload_from_a_file_is_kept_byte_for_byte(
         "select reason, before ->> 'payload' from rdq.audit_log where task_id = %s", [one]
     )
     assert (reason, before) == ("mended", "eyJvcmRlciI6IDQyfQ==")
+
+
+def test_a_binary_file_replaces_text_only_with_another_type(
+    rdq: Rdq, dead: Dead, db: Connection
+) -> None:
+    [task_id], content = dead.letters(), b"\0\xff\x1b"
+    redrive = ("dlq", "redrive", task_id, "--payload-file", "-")
+    assert "--content-type" in rdq(*redrive, stdin=content, exits=1).stderr
+    rdq(*redrive, "--content-type", "application/octet-stream", stdin=content)
+    assert db.execute("select payload from rdq.task").fetchall() == [(content,)]
 
 
 def test_a_filter_sends_expired_letters_only_with_a_flag(
