@@ -7,15 +7,18 @@ from typing import Final
 
 from rdq_runner.text.durations import duration as duration
 
-_DATE: Final = r"[0-9]{4}-?(?:[0-9]{2}-?[0-9]{2}|W[0-9]{2}(?:-?[0-9])?)"
-_CLOCK: Final = r"[0-9]{1,2}:[0-9]{2}(?::[0-9]{2}(?:[.,][0-9]+)?)?"
-_BASIC_CLOCK: Final = r"[0-9]{2}(?:[0-9]{2}(?:[0-9]{2}(?:[.,][0-9]+)?)?)?"
-_OFFSET: Final = r"[-+](?:0[0-9]|1[0-4])(?::?[0-9]{2}){0,2}"
 _DAYS: Final = {"YESTERDAY": -1, "TODAY": 0, "TOMORROW": 1}
+_DAY: Final = "|".join(["[0-9]{4}-[0-9]{2}-[0-9]{2}", "[0-9]{8}(?=T)", *_DAYS])
+# 14:00-15:00 is a span, since no zone has that offset. The name of an export has T140000.
+_CLOCK: Final = r"[0-9]{1,2}:[0-9]{2}(?! ?-1[5-9]| ?-2)(?::[0-9]{2}(?:[.,][0-9]+)?)?|(?<=T)[0-9]{6}"
+# Alone, fromisoformat would take 2026-01-31+01:00 for one o'clock, and 24:00 for the day's start.
 _TIME: Final = re.compile(
-    rf"(?P<date>{_DATE}|{'|'.join(_DAYS)})"
-    rf"(?:(?:[T_ ]|, | AT )(?P<clock>{_CLOCK}|{_BASIC_CLOCK}) ?(?P<offset>{_OFFSET})?)?"
-    rf"|(?P<alone>{_CLOCK})"
+    rf"(?P<day>{_DAY})?(?:(?(day)[T ])(?!24)(?P<clock>{_CLOCK})"
+    r"(?(day) ?(?P<offset>[-+][0-9]{2}(?::?[0-5][0-9])?)?))?(?P<utc> ?(?:Z|UTC|GMT))?"
+)
+# How dates and times begin, also in forms that are refused: 01/02/2026, 14.30, 2pm, 20260131.
+_LIKE_A_TIME: Final = re.compile(
+    rf"{_DAY}|[0-9]+(?:[-:/]|\.[0-9]+(?:\.|$)| ?[AP]M$|W[0-9]+(?:$|T))|[0-9]{{8}}(?:$| [0-9])"
 )
 
 
@@ -76,12 +79,13 @@ def moment(text: str, *, ahead: bool = False, zone: tzinfo | None = None) -> Mom
     words = " ".join(text.split())
     if words.lower() == "now":
         return Moment()
-    if words.upper().startswith((*_DAYS,)):
-        return _absolute(words.upper(), ahead, zone)
-    if re.match(r"[0-9]{4}-|[0-9]{8}(?![0-9])(?! ?[a-su-z])|[0-9]{4}W[0-9]|[0-9]+[:/]", words):
-        return _absolute(words.upper(), ahead, zone)
-    if re.match(r"[0-9]+\.[0-9]+(\.|$)|[0-9]+ ?[ap]m$", words, re.IGNORECASE):
-        raise ValueError("write the date as 2026-01-31, and the time of day as 18:00")
+    if _LIKE_A_TIME.match(words.upper()):
+        try:
+            if (typed := absolute(words, ahead=ahead, zone=zone)).at:
+                typed.at.astimezone(UTC)  # as it will be shown
+            return typed
+        except OverflowError, OSError:
+            raise ValueError("the year is out of range") from None
     if later := re.fullmatch("in (.*)", words, re.IGNORECASE):
         return Moment(shift=duration(later[1]))
     if earlier := re.fullmatch("(.*)ago", words, re.IGNORECASE):
@@ -89,24 +93,17 @@ def moment(text: str, *, ahead: bool = False, zone: tzinfo | None = None) -> Mom
     return Moment(shift=duration(words) if ahead else -duration(words))
 
 
-def _absolute(words: str, ahead: bool, zone: tzinfo | None) -> Moment:
-    # As in 14:00 UTC, 14:00 UTC+2, and 14:00 +0200 CEST, where the offset says it all.
-    words = re.sub(r"(?:UTC|GMT)([-+])([0-9])(?![0-9])", r"\g<1>0\2", words)
-    words = re.sub(r"(?:UTC|GMT)(?=[-+])|(?<= [-+][0-9]{4}) [A-Z]{3,5}$", "", words)
-    words, is_utc = re.subn(" ?(?:Z|UTC|GMT)$", "", words)
-    if not (found := _TIME.fullmatch(words)):
+def absolute(text: str, *, ahead: bool = False, zone: tzinfo | None = None) -> Moment:
+    """Read a `moment` that is a day, a time of day, or both."""
+    found = _TIME.fullmatch(" ".join(text.upper().split()))
+    if not (found and (found["day"] or found["clock"])):
         raise ValueError(
             "write the date as 2026-01-31, the time of day as 18:00, and the zone as UTC or +01:00"
         )
-    digits = re.sub("^([0-9]:)", r"0\1", found["clock"] or found["alone"] or "00")
-    clock = time.fromisoformat(digits + (found["offset"] or ""))
-    is_zoned = bool(clock.tzinfo or is_utc)
-    clock = clock.replace(tzinfo=clock.tzinfo or (UTC if is_utc else zone))
-    if found["alone"] or found["date"] in _DAYS:
-        return Moment(clock=clock, days=_DAYS.get(found["date"]), ahead=ahead, is_zoned=is_zoned)
-    try:
-        at = datetime.combine(date.fromisoformat(found["date"]), clock)
-        at.astimezone(UTC)
-        return Moment(at=at if at.tzinfo else at.astimezone(), is_zoned=is_zoned)
-    except OverflowError, OSError:
-        raise ValueError("the year is out of range") from None
+    digits = re.sub("^([0-9]:)", r"0\1", found["clock"] or "00")
+    clock = time.fromisoformat(digits + (found["offset"] or ("Z" if found["utc"] else "")))
+    is_zoned, clock = bool(clock.tzinfo), clock.replace(tzinfo=clock.tzinfo or zone)
+    if not found["day"] or found["day"] in _DAYS:
+        return Moment(clock=clock, days=_DAYS.get(found["day"]), ahead=ahead, is_zoned=is_zoned)
+    at = datetime.combine(date.fromisoformat(found["day"]), clock)
+    return Moment(at=at if at.tzinfo else at.astimezone(), is_zoned=is_zoned)
