@@ -31,7 +31,6 @@ BEYOND_THE_SCHEMA = (
     # RFC 3339 allows offsets from UTC up to 23:59, PostgreSQL up to 15:59.
     "^time zone displacement out of range",
 )
-_FAR = r"\d[+-](1[6-9]|2\d):\d\d"
 _THINGS = {
     **dict.fromkeys(["queue", "queues", "to_queue", "request_id"], "queue"),
     "claim_token": "claim_token",
@@ -84,8 +83,5 @@ def before_call(context: HookContext, case: Case[Any], kwargs: dict[str, Any]) -
 def valid_data_is_accepted(context: CheckContext, response: Response, case: Case[Any]) -> None:
     """Schemathesis's own check, with the exceptions above."""
     detail = response.json()["detail"] if response.status_code in (400, 422) else ""
-    # A submit refuses such an offset in words of its own.
-    if "is not valid: write the date" in detail and re.search(_FAR, f"{case.body}{case.headers}"):
-        return
     if not any(re.search(reason, detail) for reason in BEYOND_THE_SCHEMA):
         positive_data_acceptance(context, response, case)

@@ -3,7 +3,6 @@
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass
-from datetime import datetime
 from functools import cache
 from typing import Any, Final, get_type_hints
 from urllib.parse import parse_qsl
@@ -16,7 +15,7 @@ from starlette.types import Receive, Scope, Send
 
 from rdq_server.api.calls import Call
 from rdq_server.api.encoding import JSON, answer, decoded_body, invalid, unmarked
-from rdq_server.api.spellings import respelled
+from rdq_server.api.spellings import lenient, respelled
 from rdq_server.core.errors import Error
 from rdq_server.core.shapes import Input
 from rdq_server.http.service import Service
@@ -133,20 +132,15 @@ async def _arguments(operation: Operation, call: Call) -> dict[str, Any]:
 
 def _converted(name: str, given: Any, shape: Any) -> Any:
     try:
-        try:
-            converted = msgspec.convert(given, shape, strict=False)
-        except msgspec.ValidationError:
-            converted = msgspec.convert(given := respelled(name, given), shape, strict=False)
+        if not isinstance(given, dict):
+            return msgspec.convert(respelled(name, given), shape, strict=False)
+        converted = msgspec.convert(given, lenient(shape), strict=False)
     except (msgspec.ValidationError, ValueError) as error:
         raise invalid(f"{name}: {error}") from None
-    if isinstance(given, dict):
-        # msgspec takes "null" for None, and "2026" for a time in 1970. Both would widen a filter.
-        for key in given:
-            value = getattr(converted, _fields(shape)[key].name)
-            if value is None:
-                raise invalid(f"{key} cannot be null; leave it out instead")
-            if isinstance(value, datetime) and ":" not in given[key]:
-                raise invalid(f"{key} is not a time such as 2030-01-31T12:00:00Z")
+    for key in given:
+        # msgspec takes "null" for None, which would widen a filter.
+        if getattr(converted, _fields(shape)[key].name) is None:
+            raise invalid(f"{key} cannot be null; leave it out instead")
     return converted
 
 

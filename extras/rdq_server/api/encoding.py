@@ -10,7 +10,7 @@ from starlette.responses import Response
 
 from rdq_admin.operations.parsing import files
 from rdq_admin.operations.parsing.pairs import conflicts
-from rdq_server.api.spellings import respelled_json
+from rdq_server.api.spellings import lenient
 from rdq_server.core import exact_json, jsonb_guard, large_json
 from rdq_server.core.parameters import checked_patch
 from rdq_server.http.problems import Problem
@@ -37,12 +37,7 @@ def unmarked(body: bytes) -> bytes:
 def decoded(text: bytes | msgspec.Raw, shape: Any) -> Any:
     """Read JSON from a client as the given type, or raise a 400."""
     try:
-        try:
-            return msgspec.json.decode(str(text, "utf-8"), type=shape)
-        except msgspec.ValidationError:
-            if not bytes(text).lstrip().startswith(b"{"):
-                raise
-            return msgspec.json.decode(respelled_json(str(text, "utf-8")), type=shape)
+        return msgspec.json.decode(str(text, "utf-8"), type=shape)
     except UnicodeError:
         raise invalid("the JSON is not valid UTF-8") from None
     except RecursionError:
@@ -69,7 +64,7 @@ async def decoded_body(text: bytes, shape: Any) -> Any:
         and (patch := str(decoded(text, _WithPatch).patch, "utf-8")) != "null"
     ):
         checked_patch(patch)  # a dict would hide a member that comes twice
-    body = decoded(text, shape)
+    body = decoded(text, lenient(shape))
     await large_json.give_way(len(text))
     if hasattr(body, "fingerprint"):
         # A filter. Other bodies have payloads or are too frequent to be parsed twice.

@@ -1,24 +1,25 @@
-"""Takes durations, times, ids and words as people type them, where the contract refuses them.
+"""Takes durations, times, ids and words as people type them, while a request is decoded.
 
-Each name has one meaning in the whole API, so the name tells the reader. A request in the
-contract's own form never gets here.
+Each name has one meaning in the whole API, so the name tells the reader.
 """
 
 from collections.abc import Callable
+from datetime import UTC, datetime
+from functools import cache
 from math import isfinite
 from typing import Any, Final
 
-import msgspec
+from msgspec import Struct, ValidationError, convert, defstruct, field, structs
 
 from rdq_admin.operations.filter_keys import WORDS
 from rdq_admin.operations.parsing import ids, times
 
 
-def _time(text: str) -> str:
-    typed = times.moment(text)
+def _time(text: str) -> datetime:
+    typed = times.absolute(text, zone=UTC)
     if not (typed.at and typed.is_zoned):
         raise ValueError("a time needs its date and its zone, as in 2030-01-31T12:00:00Z")
-    return typed.at.isoformat()
+    return typed.at
 
 
 def _seconds(text: str) -> float:
@@ -38,32 +39,26 @@ _READERS: Final[dict[str, Callable[[str], object]]] = {
 }
 
 
-def respelled(name: str, given: Any) -> Any:
-    """Return a parameter, or a dict of them, in the form of the contract.
-
-    :raises ValueError: with the name and the cause, if a text cannot be read.
-    """
-    if isinstance(given, dict):
-        return {key: _read(key, value) for key, value in given.items()}
-    return _read(name, given)
-
-
-def respelled_json(text: str) -> bytes:
-    """Do the same for the members of a JSON object. All others keep their bytes."""
-    members = msgspec.json.decode(text, type=dict[str, msgspec.Raw])
-    texts = {
-        name: msgspec.json.decode(value)
-        for name, value in members.items()
-        if name in _READERS and bytes(value).startswith(b'"')
-    }
-    return msgspec.json.encode(members | respelled("body", texts))
-
-
-def _read(name: str, value: object) -> object:
+def respelled(name: str, value: object) -> object:
+    """Return the value of a parameter in the form of the contract, or raise `ValueError`."""
     if isinstance(value, list):
-        return [_read(name, item) for item in value]
-    reader = _READERS.get(name.lower().removeprefix("rdq-").replace("-", "_"))
-    try:
-        return reader(value) if reader and isinstance(value, str) else value
-    except ValueError as error:
-        raise ValueError(f"{name} is not valid: {error}") from None
+        return [respelled(name, item) for item in value]
+    return _READERS[name](value) if name in _READERS and isinstance(value, str) else value
+
+
+@cache
+def lenient(shape: type[Struct]) -> type[Struct]:
+    """Return a subclass that respells each field with a reader, and then holds it to its type."""
+    typed = [each for each in structs.fields(shape) if each.name in _READERS]
+
+    def read(given: Struct) -> None:
+        for each in typed:
+            try:
+                if (value := getattr(given, each.name)) is not each.default:
+                    setattr(given, each.name, convert(respelled(each.name, value), each.type))
+            except (ValidationError, ValueError) as error:
+                raise ValueError(f"{each.encode_name} is not valid: {error}") from None
+
+    fields = [(one.name, Any, field(default=one.default, name=one.encode_name)) for one in typed]
+    hooks = {"__post_init__": read}
+    return defstruct(shape.__name__, fields, bases=(shape,), namespace=hooks, kw_only=True)

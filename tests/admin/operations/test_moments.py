@@ -10,6 +10,7 @@ from psycopg.types.json import Jsonb
 from rdq_admin.operations.parsing.times import moment
 from tests.support.browsers import ENVIRONMENT, visitor
 from tests.support.letters import letter
+from tests.support.servers import problem
 
 NOW = datetime(2026, 12, 25, 12, 0, tzinfo=UTC)
 BERLIN = ZoneInfo("Europe/Berlin")
@@ -135,7 +136,17 @@ def test_the_api_takes_durations_and_times_with_a_zone(site, api):
     assert timedelta(minutes=89) < delay <= timedelta(minutes=90)
     assert "minutes or months" in client.post(raw, headers={"Rdq-Delay": "6M"}).json()["detail"]
     assert client.get("/v1/dead-letters/timeline?bucket=5m").status_code == 200
+    assert client.get("/v1/dead-letters?since=0001-01-01T00:00:00%2B01:00").status_code == 200
     assert "its zone" in client.get("/v1/dead-letters?since=2030-01-31 9:00").json()["detail"]
+
+
+def test_the_api_holds_a_typed_value_to_the_bounds_of_its_field(site, api):
+    client, run = api.client("admin"), {"verb": "redrive", "queue": site.queue()}
+    for name, given in (("spread", "2 years"), ("spread", -1), ("until", None), ("until", 2030)):
+        refusal = problem(client.post("/v1/runs/preview", json=run | {name: given}), 400)
+        assert refusal["detail"].startswith(f"{name} is not valid")
+    for query in ("until=2030", "until=null", "bucket=7m"):
+        problem(client.get(f"/v1/dead-letters/timeline?{query}"), 400)
 
 
 def around_now():
