@@ -7,6 +7,7 @@ rest of a runner's environment.
 import re
 from collections.abc import Mapping
 from functools import lru_cache
+from itertools import product
 from typing import Final
 from urllib.parse import quote, unquote
 
@@ -19,6 +20,9 @@ _URL: Final = re.compile(r"https?://[^/?#@\s]+(?:[/?][^#\s]*)?")
 _HEADER: Final = re.compile(r"env:(\w*WEBHOOK_TOKEN)", re.ASCII)
 _WORD: Final = re.compile(r"[\w-]{12,}", re.ASCII)
 _SHORTEST: Final = 4
+_MASK: Final = "[hidden]"
+# A body is decoded later, and may be in any encoding of the web.
+_SPELLINGS_OF_ASCII: Final = ("utf-8", "utf-16-le", "utf-16-be")
 _PATH_AND_QUERY: Final = re.compile(r"https?://[^/?]+([^?]*)(.*)")
 _PLAIN_WORD: Final = re.compile("[a-z_-]+")
 
@@ -89,13 +93,14 @@ def _spellings(secret: str) -> list[str]:
 def hidden(secrets: list[str], text: str) -> str:
     """Return the text without the secrets."""
     for secret in secrets:
-        text = text.replace(secret, "[hidden]")
+        text = text.replace(secret, _MASK)
     return text
 
 
 def hide(secrets: list[str], exchange: Exchange) -> None:
     """Remove the secrets from a response."""
-    exchange.body = hidden(secrets, exchange.body.decode("latin-1")).encode("latin-1")
+    for secret, encoding in product(secrets, _SPELLINGS_OF_ASCII):
+        exchange.body = exchange.body.replace(secret.encode(encoding), _MASK.encode(encoding))
     exchange.reason = hidden(secrets, exchange.reason)
     for values in exchange.fields.values():
         values[:] = [hidden(secrets, value) for value in values]

@@ -6,6 +6,7 @@ import psycopg
 import pytest
 
 from rdq_runner.callbacks import variables
+from rdq_runner.callbacks.verdicts import Exchange
 from tests.runner.callbacks.receivers import answer
 from tests.support.waiting import wait_until
 
@@ -91,3 +92,10 @@ def test_a_short_value_does_not_garble_the_response(queue, start, receive, monke
     queue.send()
     start()
     assert "[hidden]" not in ended(queue)[1]
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
+def test_a_secret_is_hidden_in_a_body_of_any_encoding(encoding):
+    exchange = Exchange(body="\ufeffé: no hook xk3jd83hdkeu".encode(encoding))
+    variables.hide(["xk3jd83hdkeu"], exchange)
+    assert exchange.body.decode(encoding) == "\ufeffé: no hook [hidden]"
