@@ -24,7 +24,6 @@ import psycopg
 from psycopg.rows import tuple_row
 
 from rdq_runner.producers.detours import Detour
-from rdq_runner.producers.leaked_pools import watching, watching_async
 from rdq_runner.producers.libraries import (
     PSYCOPG_CONNECTIONS,
     PSYCOPG_POOLS,
@@ -194,11 +193,10 @@ def _opened(open_one: Any, statement: Statement) -> Rows:
     def commit() -> Rows:
         if statement.call:
             end_backoff(open_one, statement.call)
-        with watching(open_one, returned := open_one()):
-            try:
-                return _returned(returned, statement)
-            except Detour as detour:
-                return _returned(detour.source, statement)
+        try:
+            return _returned(open_one(), statement)
+        except Detour as detour:
+            return _returned(detour.source, statement)
 
     return _committed(open_one, statement, commit)
 
@@ -286,11 +284,10 @@ async def _try_async(open_one: Any, statement: Statement) -> Rows:
     connection = open_one()
     if inspect.isawaitable(connection) and not isinstance(connection, AbstractAsyncContextManager):
         connection = await connection
-    async with watching_async(open_one, connection):
-        try:
-            return await _returned_async(connection, statement)
-        except Detour as detour:
-            return await _returned_async(detour.source, statement)
+    try:
+        return await _returned_async(connection, statement)
+    except Detour as detour:
+        return await _returned_async(detour.source, statement)
 
 
 async def _returned_async(connection: Any, statement: Statement) -> Rows:

@@ -2,27 +2,23 @@
 
 import asyncio
 import sys
-from contextlib import AsyncExitStack
 
 import asyncpg
 import psycopg
 import psycopg_pool
 import pytest
-import sqlalchemy
 from psycopg.conninfo import conninfo_to_dict
 
-from rdq_runner.producers import leaked_pools, outages
-from tests.runner.producers.stacks.sources import KINDS, fail, failing, opened
+from rdq_runner.producers import outages
+from tests.runner.producers.stacks.sources import KINDS, fail, failing
 from tests.support.absences import down
 from tests.support.waiting import wait_until
 
 CLASSES = (
     asyncpg.Pool,
-    asyncpg.pool.PoolConnectionHolder,
     psycopg.BaseConnection,
     psycopg_pool.ConnectionPool,
     psycopg_pool.AsyncConnectionPool,
-    sqlalchemy.QueuePool,
 )
 
 
@@ -42,7 +38,6 @@ def hide(queue, monkeypatch):
 
     monkeypatch.setattr(outages, "_processes", {})
     monkeypatch.setattr(outages, "PATIENCE_SECONDS", 3600)
-    leaked_pools._processes.clear()
     return hide
 
 
@@ -83,16 +78,3 @@ def test_a_function_may_still_return_a_pool_of_asyncpg(is_open, hide, database, 
     hide(is_private)
     asyncio.run(story())
     assert stored(db) == 1
-
-
-def test_an_engine_that_seems_leaked_loses_none_of_its_connections(hide, database):
-    async def story():
-        async with AsyncExitStack() as stack:
-            engines = [await opened("psycopg engine", database, stack) for _ in range(4)]
-            turns = iter(engines)
-            for _ in engines:
-                await fail("", lambda: next(turns))
-            assert [engine.pool.checkedout() for engine in engines] == [0] * 4
-
-    hide(lambda name: name == "_dec_overflow")
-    asyncio.run(story())
