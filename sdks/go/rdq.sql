@@ -2681,8 +2681,9 @@ $$;
 
 -- Marks: keys that rdq adds to the detail of an attempt, because they change how the task's attempts are counted.
 --
---   rdq_begun      true: the handler may have done a part of its work, although it was released, could not connect
---                  or was busy (_meets_itself). That ends a task which runs once (_once_verdict).
+--   rdq_begun      true: the handler may have done a part of its work, although it was released, could not connect,
+--                  was busy (_meets_itself) or got a 503 (_is_bare_503).
+--                  That ends a task which runs once (_once_verdict).
 --   rdq_busy       true: the failure was busy (busy.sql)
 --   rdq_progress   true: the attempt saved a new checkpoint, and the counts of the budget restart with it.
 --                  "snoozes": only the count of snoozes restarts (engine/progress.sql).
@@ -8253,7 +8254,7 @@ comment on function rdq.history(uuid, integer, integer) is
 reported after it had lost its claim. A failed attempt that recovery has added has the key `rdq_recovery` in its
 `detail`: `probe` or `run`. It uses up no budget. The key `rdq_busy` marks a failure in which a service was busy, and
 `rdq_progress` an attempt whose new checkpoint has restarted the counts. `rdq_begun` marks a release, a failure to
-connect or a busy failure before which a part of the work may have been done. `rdq_redacted` marks an error of which
+connect, a callback''s 503 or a busy failure before which a part of the work may have been done. `rdq_redacted` marks an error of which
 you see only a part, because you may not read the whole payload.
 
 To read a long history in pages: `before` leaves out the attempt with this number and all later ones, and `max_rows`
@@ -9952,7 +9953,9 @@ begin
       given.error_class := rdq._class_for_recovery(own, given.queue);
     end if;
     given.detail := rdq._without_marks(given.detail);
-    if own -> 'has_begun' = 'true' or given.error_class = 'TRANSIENT' and rdq._is_only_unsent(own, given.queue) then
+    if own -> 'has_begun' = 'true'
+      or given.error_class = 'TRANSIENT' and (rdq._is_only_unsent(own, given.queue) or rdq._is_bare_503(own, moment))
+    then
       given.detail := rdq._with_mark(given.detail, 'rdq_begun', 'true');
     elsif given.error_class = 'AMBIGUOUS' and failures[given.number] ? 'raised' then
       if rdq._is_busy_failure(failures[given.number], (rdq._queue(given.queue)).error_rules) then
@@ -10035,6 +10038,15 @@ begin
   );
 end
 $$;
+
+-- Tells whether a failure is a callback's 503 that has no response rule, and asks for no wait. A gateway such as Envoy
+-- answers so if it loses the receiver after it has passed the request on.
+create or replace function rdq._is_bare_503(failure jsonb, moment timestamptz) returns boolean
+language sql stable
+return case when failure ->> 'type' = 'http.503' and failure ->> 'class' is null and failure ? 'chains'
+  then (rdq._answer_waits(failure #> '{chains,0,0}', moment)).asked is null
+  else false
+end;
 
 -- Tells whether the work of a submitted failure may have been done, and its task runs once.
 create or replace function rdq._awaits_a_person(
@@ -51111,7 +51123,8 @@ as $$
 $$;
 
 -- Reports a logical subscription that replicates tasks into this database: a warning if workers are therefore kept from
--- claiming, and an info if rdq.work_on_subscriber lets them.
+-- claiming, and an info if rdq.work_on_subscriber lets them. It is an error if the subscription lacks a table, as after
+-- an upgrade without a refresh.
 create or replace function rdq._doctor_subscriber()
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -51131,6 +51144,15 @@ as $$
       '  -- make sure that no queue has workers on both sides'
   from rdq._subscription_of('rdq.due') s (name)
   where s.name is not null and rdq._holding_subscription() is null
+  union all
+  select
+    'error', 'subscriber', format('the subscription %I does not copy these tables, so a move would lose their rows: %s',
+      s.name, string_agg(t.name, ', ' order by t.name)),
+    format('alter subscription %I refresh publication;  -- first empty them here, and see that they are published', s.name)
+  from rdq._subscription_of('rdq.due') s (name)
+  cross join (select distinct 'rdq.' || e.table_name from rdq._expected_indexes() e) t (name)
+  where s.name is not null and rdq._subscription_of(to_regclass(t.name)) is null
+  group by s.name
 $$;
 
 -- Doctor, the queues: finds work that is not done, and says who should do it.
