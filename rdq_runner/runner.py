@@ -191,6 +191,7 @@ class Runner:
         to, in addition to the public internet.
     :param client_certificates: the certificates that callbacks offer (mutual TLS), each as
         ``HOST=FILE`` or ``HOST=CERTIFICATE,KEY``, with PEM files. Renewed files need no restart.
+        They need the extra ``mtls``.
     :param egress_proxy: the forward proxy of all callbacks: ``http://[USER:PASSWORD@]HOST:PORT``.
         None means no proxy, whatever ``HTTPS_PROXY`` says.
     :param bypass_proxy: host names, addresses and networks that are called without the proxy.

@@ -10043,7 +10043,8 @@ $$;
 -- answers so if it loses the receiver after it has passed the request on.
 create or replace function rdq._is_bare_503(failure jsonb, moment timestamptz) returns boolean
 language sql stable
-return case when failure ->> 'type' = 'http.503' and failure ->> 'class' is null and failure ? 'chains'
+-- Only a callback's detail has "sent". The same type from an SDK is what the handler has made of an answer.
+return case when failure @> '{"type": "http.503", "detail": {"sent": true}}' and failure ->> 'class' is null
   then (rdq._answer_waits(failure #> '{chains,0,0}', moment)).asked is null
   else false
 end;

@@ -34,7 +34,7 @@ _READERS: Final[dict[str, Callable[[str], object]]] = {
     **dict.fromkeys(("spread", "bucket"), _seconds),
     **dict.fromkeys(("task_id", "run_id", "redrive_id"), ids.whole_id),
     **dict.fromkeys(("fingerprint", "fingerprints"), lambda text: ids.digits(text) or text),
-    **dict.fromkeys((*WORDS, "state", "status"), str.upper),
+    **dict.fromkeys((*WORDS, "other_class", "state", "status"), str.upper),
     "verb": str.lower,
 }
 

@@ -140,7 +140,7 @@ def test_fail_takes_the_failure_of_a_report(site: Site, api: Api, names: tuple[s
         {"class": "TRANSIENT", "error_class": "PERMANENT"},
     ):
         assert "not both" in problem(worker.post(path, json=task | twice), 400)["detail"]
-    failure = dict(zip(names, ("Busy", "TRANSIENT"), strict=True))
+    failure = dict(zip(names, ("Busy", "transient"), strict=True))
     waits = {"retry_after": 3600, "hold_lane": True, "still_running": True}
     assert worker.post(path, json=task | failure | waits).json()["error_class"] == "TRANSIENT"
     assert site.value("select error_type from rdq.attempt where queue = %s", queue) == "Busy"

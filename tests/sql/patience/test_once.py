@@ -15,17 +15,19 @@ from tests.sql.patience.stage import FAILURES, PAUSES, Stage
 pytestmark = pytest.mark.slow
 
 REFUSED = [[{"type": "ConnectionRefusedError"}, {"unsent": True}]]
+UNAVAILABLE = {"type": "http.503", "chains": [[{"status": 503, "headers": {}}]]}
 DOUBTFUL_FAILURES = {
     "timeout": FAILURES[End.AMBIGUOUS],
     "busy": FAILURES[End.BUSY],
     "no connection": {"type": "ConnectionRefusedError", "chains": REFUSED},
     "no connection beside a transient error": {"chains": [*REFUSED, [{"class": "TRANSIENT"}]]},
-    "a gateway's 503": {"type": "http.503", "chains": [[{"status": 503, "headers": {}}]]},
+    "a gateway's 503": UNAVAILABLE | {"detail": {"sent": True}},
 }
 HARMLESS_FAILURES = {
     "called transient": {"class": "TRANSIENT", "chains": REFUSED},
     "transient by its status": {"chains": [[{"type": "Error", "status": 429}]]},
-    "a 503 with a response rule": {"type": "http.503", "class": "TRANSIENT"},
+    "a 503 with a response rule": UNAVAILABLE | {"detail": {"sent": True}, "class": "TRANSIENT"},
+    "a 503 that a handler passes on": UNAVAILABLE,
     "transient by a rule": {"chains": [[{"type": "Ruled"}, {"unsent": True}]]},
 }
 REPORTS = DOUBTFUL_FAILURES | HARMLESS_FAILURES

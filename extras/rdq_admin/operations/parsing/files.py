@@ -43,7 +43,7 @@ def decoded(content: bytes) -> str:
     # Without a mark, ASCII in UTF-16 is valid UTF-8 that has a zero beside each character.
     if text[:4].count("\0") > 1:
         raise _no_text(1)
-    return text
+    return text.removeprefix("\ufeff")  # a conversion may keep the old mark behind its own
 
 
 def lines(file: IO[bytes], most_characters: int) -> Iterator[tuple[int, str]]:

@@ -9,11 +9,13 @@ from rdq_runner.text.durations import duration as duration
 
 _DAYS: Final = {"YESTERDAY": -1, "TODAY": 0, "TOMORROW": 1}
 _DAY: Final = "|".join(["[0-9]{4}-[0-9]{2}-[0-9]{2}", "[0-9]{8}(?=T)", *_DAYS])
-# 14:00-15:00 is a span, since no zone has that offset. The name of an export has T140000.
-_CLOCK: Final = r"[0-9]{1,2}:[0-9]{2}(?! ?-1[5-9]| ?-2)(?::[0-9]{2}(?:[.,][0-9]+)?)?|(?<=T)[0-9]{6}"
+# 14:00-15:00 is a span, since no zone has that offset. Only RFC 3339's T14:00:00-15:00 is none.
+_NO_SPAN: Final = r"(?:(?<=T)(?=.{5}:)|(?![0-9:.,]+ ?-(?:1[5-9]|2)))"
+# The name of an export has T140000.
+_CLOCK: Final = r"[0-9]{1,2}:[0-9]{2}(?::[0-9]{2}(?:[.,][0-9]+)?)?|(?<=T)[0-9]{6}"
 # Alone, fromisoformat would take 2026-01-31+01:00 for one o'clock, and 24:00 for the day's start.
 _TIME: Final = re.compile(
-    rf"(?P<day>{_DAY})?(?:(?(day)[T ])(?!24)(?P<clock>{_CLOCK})"
+    rf"(?P<day>{_DAY})?(?:(?(day)[T ])(?!24){_NO_SPAN}(?P<clock>{_CLOCK})"
     r"(?(day) ?(?P<offset>[-+][0-9]{2}(?::?[0-5][0-9])?)?))?(?P<utc> ?(?:Z|UTC|GMT))?"
 )
 # How dates and times begin, also in forms that are refused: 01/02/2026, 14.30, 2pm, 20260131.
