@@ -49,8 +49,8 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
       If they fit only another decorator of the function, it has ``args`` and ``kwargs``.
     - **Signals.** ``task_enqueued`` is sent before your commit, and ``task_started`` for each
       attempt. ``task_finished`` is sent by a hook of `Handlers.after`, and has its limits. Django
-      logs the exception of a task that has ``FAILED``, with its message. Where both packages are in
-      use, the signals of both are sent.
+      logs the exception of a task that has ``FAILED``, but not its message. Where both packages
+      are in use, the signals of both are sent.
     - **In a signal or a context,** the start, the error and the worker are those of the current
       attempt. ``context.attempt`` is `Task.attempt_no`.
     - **Results** can be fetched and refreshed with ``"results": True``, for as long as the task is

@@ -33,7 +33,10 @@ _MOST_SHOWN: Final = 10
 _MOST_KEPT: Final = 100
 _MOST_BYTES: Final = 2**20
 _TABLE: Final = re.compile(r"""^(["'`]|# )|[,;]""")
-_HEADING: Final = re.compile(r"(?i)((customer|user)[ _]?)?(e?-?mail|address|name|id|term|)(e?s)?$")
+_HEADING: Final = re.compile(
+    r"(?i)((customer|user|full|e?-?mail|address|name|id|term)(e?s)?[ _]?)+$"
+)
+_ADDRESS_OR_NUMBER: Final = re.compile(r"[@\d]")
 _OTHERS: Final = (
     "may be somebody else's: only an error quotes a term, or it is part of a longer word, number,"
     " text or address. Whole terms in errors are masked. To erase such a task too, add --id ID."
@@ -95,11 +98,15 @@ def _from_stdin() -> list[str]:
     lines = (line.removeprefix("\ufeff").strip() for line in re.split("[\r\n]", text))
     if not (terms := [line for line in lines if line]):
         raise click.BadParameter("stdin has no term")
+    # Mere words above addresses or numbers are a heading or a title, in whatever language.
+    is_titled = not _ADDRESS_OR_NUMBER.search(terms[0]) and any(
+        map(_ADDRESS_OR_NUMBER.search, terms)
+    )
     for number, term in enumerate(terms, 1):
-        if _TABLE.search(term) or not term.isprintable() or _HEADING.match(term):
+        if is_titled or _TABLE.search(term) or not term.isprintable() or _HEADING.match(term):
             raise click.BadParameter(
-                f"term {number} of stdin is a heading or a comment, or has quotes, columns or an"
-                " invisible character; give one bare term a line, or this one as an argument"
+                f"term {number} of stdin may be a heading or a comment, or has quotes, columns or"
+                " an invisible character; give one bare term a line, or this one as an argument"
             )
     return terms
 

@@ -132,6 +132,8 @@ def test_at_a_terminal_it_reads_terms_and_then_asks(database: str, dead: Dead) -
         (["-"], b"kim\xe9"),
         (["-"], "kim@\0"),
         (["-"], f"Requests in May\n\nEmail\n{KIM}"),
+        (["-"], f"E-Mail-Adresse\n{KIM}"),
+        (["-"], "Full Name\nKim Lee"),
         (["-"], f"# exported today\n{KIM}"),
         *((["-"], table) for table in (f"Email\n{KIM}", f'"{KIM}"', f"{KIM};", f"{KIM}\u200b")),
     ],
