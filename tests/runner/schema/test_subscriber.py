@@ -172,10 +172,10 @@ def test_only_an_enabled_subscription_of_this_database_holds_and_a_setting_overr
 
     assert new.rows(is_held) == with_setting("off", is_held) == [(True,)]
     assert with_setting("onn", CLAIM) == []
-    [(severity, finding)] = with_setting("onn", FINDINGS)
-    assert severity == "warning"
-    assert "'onn', which is neither on nor off" in finding
-    assert [severity for severity, _ in with_setting("on", FINDINGS)] == ["info"]
+    findings = dict(with_setting("onn", FINDINGS))
+    assert "'onn', which is neither on nor off" in findings["warning"]
+    assert "does not copy these tables" in findings["error"]
+    assert [severity for severity, _ in with_setting("on", FINDINGS)] == ["error", "info"]
     assert with_setting("True", CLAIM) != []
     new.rows("select rdq.create_queue('own'), rdq.submit('own', 'job', '{}'::jsonb); " + JOB)
     with psycopg.connect(new.dsn(), autocommit=True) as db:
