@@ -134,8 +134,9 @@ def _halt(stage: Stage, bug: str, chat: Receiver) -> str:
 
 
 def _end_backoffs(stage: Stage, lane: str) -> None:
-    # One by one, since a run would halt when they fail again.
-    waiting = "from rdq.failures where lane = %s and status = 'PENDING'"
+    # One by one, since a run would halt when they fail again. A task that is about to be due is
+    # left to the runner, which could claim it first.
+    waiting = "from rdq.failures where lane = %s and next_attempt_at > now() + interval '5 seconds'"
     stage.session.execute(f"select rdq.retry_now(task_id) {waiting}", [lane])
 
 
