@@ -372,6 +372,7 @@ def test_withdrawals_and_tasks_that_were_claimed_ahead_go_on_after_an_upgrade(as
     assert dict(ask(visits)) == reasons
 
 
+HALTED = "select count(*) from rdq.redrives where state = 'HALTED'"
 UNFINISHED = """
 select rdq.create_queue(name)
 from unnest('{paced,halted,patched,purged,tried,failed}'::text[]) name;
@@ -403,6 +404,8 @@ def test_the_runs_that_a_release_began_look_the_same_and_finish(commit, release_
     with session(dsn) as ask:
         for statement in UNFINISHED.split(";"):
             ask(statement)
+            if "rdq.tick()" in statement:  # on a slow machine, a tick leaves runs to the next
+                wait_until(lambda: ask(HALTED) == [(2,)] or not ask("select rdq.tick()"))
     before = execute(
         dsn,
         """select redrive_id, state, matched, sent, succeeded, died, undecided from rdq.redrives

@@ -170,8 +170,9 @@ def test_an_upgrade_by_pip_keeps_every_command_import_and_fixture_and_no_old_fil
     assert "dlq redrive" in commands
 
     # Until the version is raised, pip takes this wheel for the one that is installed.
-    forced = ("--force-reinstall", "--no-deps") if wheel.name == released.name else ()
-    fresh("pip", "install", "--upgrade", *forced, wheel)
+    if wheel.name == released.name:
+        fresh("pip", "install", "--force-reinstall", "--no-deps", wheel)
+    fresh("pip", "install", "--upgrade", wheel)
 
     [packages] = tmp_path.glob("fresh/lib/*/site-packages")
     found = {path.relative_to(packages) for path in packages.glob("*rdq*/**/*")}
