@@ -59,7 +59,10 @@ declare
   step integer := case when slow_at is null then 500 else 1 end;
   place integer := 1;
   -- Sorted, because all functions that lock many dead letters do so in the order of their ids, to avoid deadlocks.
-  ids constant uuid[] := array(select distinct t.id from unnest(task_ids) t (id) order by t.id);
+  -- Successes that the caller has locked need no order.
+  ids constant uuid[] := case
+    when succeeded_in is null then array(select distinct t.id from unnest(task_ids) t (id) order by t.id) else task_ids
+  end;
   batch uuid[];
   dead uuid[];
   succeeded uuid[];
@@ -123,8 +126,7 @@ begin
 
     -- 3. Delete the tasks.
     stacks := stacks || rdq._delete_tasks(dead || succeeded, is_bulk => true);
-    perform rdq._forget_patches(dead || succeeded)
-    where rdq._may_be_audited(array[batch[1], batch[cardinality(batch)]]);
+    perform rdq._forget_patches(dead || succeeded) where rdq._may_be_audited(batch);
   end loop;
   if stacks is not null then
     perform rdq._collect_stacks(stacks);

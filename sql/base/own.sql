@@ -141,8 +141,8 @@ as $$
     _source_warnings, _start_heads, _start_recovery_run, _starts_slowly, _store_redrive, _store_selection,
     _store_stacks, _succeed, _summary, _suspect, _sweep_loose_stacks, _sweep_stacks, _take, _take_after, _take_heads,
     _take_mutex, _take_of_lane, _take_probes, _take_turn, _take_turns, _tallies, _tally, _task_ahead, _tasks_carrying,
-    _tasks_of_key, _tell_cause, _tell_end, _tell_ongoing, _tell_recovery, _term_edge, _term_pattern, _ticket, _totals,
-    _traces, _try_key, _try_turn, _turn, _typed_members, _unpark, _vanished_attempt, _wait_after, _waiting_in,
+    _tasks_of_key, _tell_cause, _tell_end, _tell_ongoing, _tell_recovery, _term_edge, _term_pattern, _tick, _ticket,
+    _totals, _traces, _try_key, _try_turn, _turn, _typed_members, _unpark, _vanished_attempt, _wait_after, _waiting_in,
     _waiting_lanes, _waits, _wake_others, _warn_of_checkpoints, _weigh_evidence, _whole_failure, _wind_up, _with_fact,
     _with_released_guard, _with_task_ids, _withdrawals, _word_edge
   }'::text[]

@@ -34,21 +34,23 @@ begin
   from rdq.queue q
   cross join lateral (select rdq._keep_succeeded(q) offset 0) k (keep)
   cross join lateral rdq._upkeep_marks(q.queue) m
+  -- Only this scan passes the entries of the successes that earlier batches have deleted.
+  left join lateral (
+    select a.finished_at
+    from rdq.attempt a
+    where a.queue = q.queue and a.outcome = 'SUCCEEDED' and a.finished_at >= m.successes_from
+    order by a.finished_at
+    limit 1
+  ) oldest on true
   cross join lateral (
     select 'keep_succeeded', array(
       select a.task_id
       from rdq.attempt a
       where a.queue = q.queue and a.outcome = 'SUCCEEDED'
-        and a.finished_at >= m.successes_from and a.finished_at < moment - k.keep
+        and a.finished_at >= oldest.finished_at and a.finished_at < moment - k.keep
         -- Wait until the oldest success is overdue by a 24th of the retention, or by an hour if that is less. Each
         -- batch writes a row of the audit, and without this wait every tick would delete a few tasks.
-        and moment - k.keep - least(k.keep / 24, interval '1 hour') > (
-          select o.finished_at
-          from rdq.attempt o
-          where o.queue = q.queue and o.outcome = 'SUCCEEDED' and o.finished_at >= m.successes_from
-          order by o.finished_at
-          limit 1
-        )
+        and moment - k.keep - least(k.keep / 24, interval '1 hour') > oldest.finished_at
       order by a.finished_at
       limit each_most
       for update skip locked

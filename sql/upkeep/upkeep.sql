@@ -8,7 +8,10 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
   batch constant integer := 1000;
-  t constant record := rdq._tick(batch, queues, spare);
+  -- Retention has a backlog every hour, and the idle parts of a tick cost a quarter as much as one of its batches. So it
+  -- does several, within a time for which a worker's claims can wait.
+  retain_for constant interval := '40 ms';
+  t constant record := rdq._do_tick(batch, queues, spare, retain_until => clock_timestamp() + retain_for);
 begin
   return query
   select t.reclaimed, t.given_up, t.redriven, t.purged, t.problems, greatest(
@@ -26,7 +29,8 @@ $$;
 comment on function rdq.upkeep(text[], interval) is
 'Does an `rdq.tick`, and says in `again_in` when to call it next: at once while there is a backlog, in a second while a
 redrive has tasks waiting, a probe is out or an old snapshot slows claims, and otherwise in about five seconds. After a
-slow failure, it is up to ten. Go on claiming and reporting between the calls.
+slow failure, it is up to ten. Retention goes on beyond the tick''s 1,000 tasks if that is quick. Go on claiming and
+reporting between the calls.
 
 Errors: RD001, RD002, RD007.';
 
@@ -49,7 +53,7 @@ begin
   chosen := rdq._chosen_queues(queues, 'upkeep');
   is_delayed := rdq._await_redrives(chosen);
   -- Tick before the last look at the queues, because a redrive or an expired lease may bring more work.
-  if (select t.redriven > 0 or t.redrive_in = '0' from rdq._tick(1000, queues, spare) t) then
+  if (select t.redriven > 0 or t.redrive_in = '0' from rdq._do_tick(1000, queues, spare) t) then
     return false;
   elsif rdq._continue_passed_over(chosen, began_at) then
     return false;

@@ -8,7 +8,7 @@ select pg_temp.run('cancel', options => '{"reason": "spam"}') as id \gset
 set local rdq.actor = 'a worker';
 select rdq.submit('q', 'h', 'later') as later \gset
 select is(pg_temp.ticked(:'id', 10), 'RUNNING 1010', 'the start takes a thousand, and a tick the next');
-select is(t.other_in, '0', 'workers tick on at once while it has more') from rdq._tick(5, null, null) t;
+select is(t.other_in, '0', 'workers tick on at once while it has more') from rdq._do_tick(5, null, null) t;
 select clock_timestamp() as seen_at \gset
 select rdq.pause_run(:'id', 'wait');
 select is(pg_temp.ticked(:'id'), 'PAUSED 1015', 'it can be paused');

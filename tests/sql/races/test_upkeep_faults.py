@@ -188,12 +188,12 @@ def test_a_tick_does_not_wait_for_the_fault_of_an_open_one(first, second):
 
 def test_a_lock_that_has_passed_delays_nothing(first, second):
     first.leave_a_redrive_to_the_sweeps()
-    first.execute("alter function rdq._tick set lock_timeout = '10ms'")
+    first.execute("alter function rdq._do_tick set lock_timeout = '10ms'")
     for table in ("run", "run", "dead"):
         with second.transaction():
             second.execute(f"lock rdq.{table}")
             assert "55P03" in str(problems(first))
-    first.execute("alter function rdq._tick set lock_timeout = '1min'")
+    first.execute("alter function rdq._do_tick set lock_timeout = '1min'")
     first.execute("update rdq.upkeep_fault set took = '1 hour'")
     assert first.rows("select redriven, problems from rdq.tick()") == [(8, None)]
 
