@@ -27,8 +27,8 @@ from rdq_runner.schema import schema_files
 def migrate(dsn: str, lock_timeout: float, reload: bool, print_sql: bool) -> None:
     """Install the schema rdq, or upgrade it to this revision.
 
-    Runners, servers and producers of earlier releases go on working, during it and afterwards. A
-    newer schema is left as it is.
+    Runners and producers of the last release go on working, during it and afterwards. Stop those
+    of an older release first. A newer schema is left as it is.
     """
     if print_sql:
         click.echo(schema_files.script())
