@@ -107,13 +107,14 @@ class Endpoint:
             Mistake.of(refusal) if refusal else None,
             None if is_public else page.owner(),
         )
-        response: Response = RedirectResponse(home.here(**{sent.PARAMETER: form.id}), 303)
+        home.own_address = home.here(**{sent.PARAMETER: form.id})
+        response: Response = RedirectResponse(home.own_address, 303)
         if cookie := sent.cookie([form, *page.kept_forms], response):
             page.set_cookie(response, sent.COOKIE, cookie, sent.KEEP_SECONDS)
             return response
-        # No cookie holds so much. So the page is the answer to the POST, and the script makes its
-        # entry in the history a GET. Without the script, a reload is refused or reviewed again.
-        home.own_address = home.here()
+        # No cookie holds so much. So the page is the answer to the POST, and the script keeps it.
+        # Without the script, a browser asks before a reload, which is refused or reviewed again.
+        home.kept_forms = [form.stub(), *page.kept_forms]
         home.take_back(form)
         answer: View | Response | Problem
         try:
@@ -123,7 +124,8 @@ class Endpoint:
         except Error as error:
             answer = explained(error)
         response = await rendering.answer(home, handler, answer)
-        page.forget_forms(response)
+        cookie = sent.cookie(home.kept_forms, response)
+        page.set_cookie(response, sent.COOKIE, cookie, sent.KEEP_SECONDS)
         return response
 
     async def _answer(self, page: Page) -> View | Response:

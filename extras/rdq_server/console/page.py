@@ -101,7 +101,7 @@ class Page:
         self.query = QueryParams([pair for pair in given if pair[0] != sent.PARAMETER])
         self.sent: sent.Sent | None = None
         self.own_address: str | None = None
-        """What the history should have, if this page is the answer to a POST."""
+        """The address under which the browser keeps this page, because its form is large."""
 
     def with_scope(self, scope: Scope) -> Self:
         """Return another page for the same visitor."""
@@ -118,10 +118,16 @@ class Page:
 
     def recall(self) -> None:
         """Take back the form that the address names."""
+        # A page on another port of this host can set the cookie, and then link to its form.
+        if self.request.headers.get("sec-fetch-site") in ("same-site", "cross-site"):
+            return
         wanted = self.request.query_params.get(sent.PARAMETER)
         for each in self.kept_forms:
             if each.id == wanted and each.owner in (None, self.owner()):
-                self.take_back(each)
+                if each.is_stub:
+                    self.own_address = self.here(**{sent.PARAMETER: each.id})
+                else:
+                    self.take_back(each)
 
     def take_back(self, form: sent.Sent) -> None:
         """Show a form again. The page can read it as `form`, unless another address refused it."""

@@ -148,6 +148,7 @@ async def _despite(problem: Problem, page: Page, handler: Handler | None) -> tup
     others = QueryParams([pair for pair in given.multi_items() if pair[0] != problem.field])
     for values in (others, QueryParams()) if others else (others,):
         other = page.with_scope(page.request.scope)
+        other.own_address = page.own_address
         if page.sent and given is page.form:
             mistake = page.sent.mistake or Mistake.of(problem)
             other.form, other.sent = values, msgspec.structs.replace(page.sent, mistake=mistake)

@@ -1,7 +1,10 @@
 """Carries a form from its POST to the page that shows it again, so that this page is a GET.
 
 The forms travel in a cookie, and the address has only a random id. So any server can show the page,
-and no server, log or history holds what was typed.
+also during an outage or on a standby, and no server, log or history holds what was typed.
+
+Of a form that is too large for the cookie, only a stub travels there, and console.js keeps its page
+in the tab for as long as the cookie has the stub. So forms of all sizes end by the same rules.
 """
 
 import base64
@@ -48,6 +51,7 @@ class Sent(msgspec.Struct, array_like=True):
 
     :param action: its address. The query is left out if the form belongs to the page at that path.
     :param owner: the only person who gets it back. Before a sign-in, there is none.
+    :param is_stub: whether it only stands for a form whose page the browser keeps.
     """
 
     method: str
@@ -57,6 +61,12 @@ class Sent(msgspec.Struct, array_like=True):
     owner: tuple[str, str] | None = None
     id: str = msgspec.field(default_factory=lambda: secrets.token_hex(4))
     at: int = msgspec.field(default_factory=lambda: int(time.time()))
+    is_stub: bool = False
+
+    def stub(self) -> Self:
+        """Return what the cookie must know of this form if it cannot hold all."""
+        path = self.action.partition("?")[0]
+        return msgspec.structs.replace(self, action=path, fields=[], mistake=None, is_stub=True)
 
     @property
     def form(self) -> QueryParams:

@@ -10,13 +10,14 @@ from pathlib import Path
 from urllib.parse import urlsplit
 from uuid import uuid4
 
+import pytest
 from playwright.sync_api import Locator, Page, Request, expect
 from starlette.responses import Response
 from starlette.routing import compile_path
 
 import rdq_server.console
 from rdq_server.console import sent
-from tests.support.browsers import ENVIRONMENT, Tabs, visitor, words
+from tests.support.browsers import ENVIRONMENT, Tabs, session, visitor, words
 from tests.support.forms import fields, send
 from tests.support.incidents import Incident, Outage
 from tests.support.letters import letter, stored
@@ -24,6 +25,8 @@ from tests.support.servers import Api, Site
 
 NO_TEXT = "a <b>reason</b>\0"
 """PostgreSQL cannot store it, so it is a mistake even in a form that takes any reason."""
+LARGE = f'{{"note": "</textarea>{secrets.token_hex(30_000)}'
+"""No cookie holds it, and it is no JSON."""
 # How many forms each template has. Those of the macro `action` are known by their routes.
 KNOWN = {
     "audit.html": 1,
@@ -80,6 +83,7 @@ def stops(site: Site) -> Iterator[Stop]:
     dead = letter(site, own, b'"kim@forms.example"')
     yield Stop(f"/tasks/{dead}/compare", "Compare", {"old": "1", "new": "9"}, "new")
     yield Stop(f"/tasks/{dead}/edit", "Review the change", {"payload": '{"a": '}, "payload")
+    yield Stop(f"/tasks/{dead}/edit", "Review the change", {"payload": LARGE}, "payload")
     for verb in ("Redrive", "Archive", "Purge"):
         yield Stop(f"/tasks/{dead}", f"{verb} this task")
     site.value("select rdq.archive(%s::uuid)", dead)
@@ -100,7 +104,7 @@ def form_of(page: Page, button: str) -> Locator:
     return page.locator("main form").filter(has=page.locator("button", has_text=button))
 
 
-def submit(page: Page, button: str, typed: dict[str, str | bool]) -> None:
+def submit(page: Page, button: str, typed: dict[str, str | bool], is_large: bool = False) -> None:
     """Send a form, also with values that the browser itself would refuse."""
     form_of(page, button).evaluate(
         """(form, typed) => {
@@ -114,7 +118,7 @@ def submit(page: Page, button: str, typed: dict[str, str | bool]) -> None:
     )
     with page.expect_navigation() as navigation:
         form_of(page, button).locator("button", has_text=button).dispatch_event("click")
-    assert navigation.value.request.method == "GET"
+    assert navigation.value.request.method == ("POST" if is_large else "GET")
 
 
 def check(page: Page, button: str, typed: dict[str, str | bool], wrong: str | None) -> None:
@@ -140,7 +144,7 @@ def test_every_form_comes_back_with_its_mistake_marked(site: Site, tabs: Tabs) -
         page.on("request", lambda request: requests.append(request))
         for stop in stops(site):
             page.goto(stop.address)
-            submit(page, stop.button, stop.typed)
+            submit(page, stop.button, stop.typed, is_large=LARGE in stop.typed.values())
             check(page, stop.button, stop.typed, stop.wrong)
 
         term = "kim@forms.example"
@@ -172,19 +176,44 @@ def test_every_form_comes_back_with_its_mistake_marked(site: Site, tabs: Tabs) -
     assert Counter(t.name for t in templates for _ in re.findall("<form", t.read_text())) == KNOWN
 
 
-def test_a_form_too_large_for_a_cookie_is_not_sent_again_either(console: Api, tabs: Tabs) -> None:
-    site, typed = console.site, f'"{secrets.token_hex(20_000)}'
+@pytest.mark.parametrize("button", ["Review the change", "Start the"])
+def test_back_and_a_reload_neither_send_nor_lose_a_large_form(
+    console: Api, tabs: Tabs, button: str
+) -> None:
+    site, incident = console.site, Incident(console.site, 1)
     task, page = letter(site, site.queue()), tabs.open(console, site.role("operator"))
-    page.goto(f"/tasks/{task}/edit")
-    page.fill("textarea", typed)
-    with page.expect_navigation():
-        page.get_by_text("Review the change").click()
-    check(page, "Review the change", {"payload": typed}, "payload")
+    is_edit = button == "Review the change"
+    name, text = ("payload", "\n" + LARGE) if is_edit else ("patch", LARGE)
+    page.goto(f"/tasks/{task}/edit" if is_edit else incident.preview)
+    submit(page, button, {name: text}, is_large=True)
+    methods: list[str] = []
+    page.on("request", lambda request: methods.append(request.method))
+    check(page, button, {name: text}, name)
     page.goto("/runners")
-    for answer in (page.go_back(), page.reload()):
-        assert answer
-        assert answer.request.method == "GET"
-    assert stored(site, task) == ("DEAD", b'{"order": 42}')
+    for step in (page.go_back, page.reload):
+        step()
+        check(page, button, {name: text}, name)
+    assert set(methods) == {"GET"}
+    assert (stored(site, task), incident.runs()) == (("DEAD", b'{"order": 42}'), [])
+
+    page.locator(".me summary").click()
+    with page.expect_navigation():
+        page.get_by_text("Sign out").click()
+    assert page.evaluate("sessionStorage.length") == 0
+
+
+def test_a_large_form_outlasts_a_sign_in_in_another_tab(console: Api, tabs: Tabs) -> None:
+    site, role = console.site, console.site.role("operator")
+    page = tabs.open(console, role)
+    page.goto(f"/tasks/{letter(site, site.queue())}/edit")
+    page.context.clear_cookies()
+    submit(page, "Review the change", {"payload": secrets.token_hex(2500)}, is_large=True)
+    kept = page.input_value("[name=kept]")
+    name, value = session(site, role)
+    url = console.url.replace("http:", "https:")
+    page.context.add_cookies([{"name": name, "value": value, "url": url, "secure": True}])
+    page.reload()
+    assert page.locator("[name=kept]").evaluate_all("all => all.map((one) => one.value)") == [kept]
 
 
 def test_another_server_gives_a_form_back_but_only_to_its_sender(console: Api, site: Site) -> None:

@@ -13,9 +13,10 @@ from tests.support.letters import fail_next, letter
 from tests.support.servers import Api, Site
 
 ROUTES = [name for module in MODULES if module is not sessions for name in module.ROUTES]
-ACTIONS = {name for name in ROUTES if name.startswith("POST")}
+POSTS = {name for name in ROUTES if name.startswith("POST")}
+ACTIONS = POSTS - {"POST /search"}
 ERASURE = {"GET /erase", "GET /erase/done"}
-FOR_ADMINS = {"POST /search", "POST /erase", "POST /erase/confirm"}
+FOR_ADMINS = {"POST /erase", "POST /erase/confirm"}
 FOR_OPERATORS = ACTIONS | ERASURE | {name for name in ROUTES if name.endswith(("/new", "/edit"))}
 FOR_INSPECTORS = FOR_OPERATORS | {"GET /tasks/{task_id}/payload"}
 # The archive is empty, and only an admin sees the dead letter whole.
@@ -87,8 +88,8 @@ def test_strangers_and_roles_that_may_not_look_get_nothing(console: Api, target:
 @pytest.mark.parametrize(
     ("capability", "refused", "secrets"),
     [
-        ("admin", ACTIONS, {"queue", "payload", "card"}),
-        ("operator", ACTIONS | ERASURE, {"queue", "payload"}),
+        ("admin", POSTS, {"queue", "payload", "card"}),
+        ("operator", POSTS | ERASURE, {"queue", "payload"}),
         ("inspector", FOR_OPERATORS, {"queue", "payload"}),
         ("viewer", FOR_INSPECTORS, {"queue"}),
     ],

@@ -96,6 +96,13 @@ def test_no_other_host_of_the_domain_can_hand_somebody_a_form(visitor: Visitor) 
     assert "mallory" not in visitor.ask(refused.url.raw_path.decode()).text
 
 
+def test_no_link_from_another_port_shows_a_form_that_it_may_have_set(visitor: Visitor) -> None:
+    address = visitor.sign_in("mallory", "wrong").url.raw_path.decode()
+    for site, is_shown in {"same-origin": True, "none": True, "same-site": False}.items():
+        visitor.headers["sec-fetch-site"] = site
+        assert ("mallory" in visitor.ask(address).text) == is_shown
+
+
 @pytest.mark.parametrize("carried", [{}, {"kept": "W10="}])
 def test_a_password_typed_as_the_name_is_gone_after_the_sign_in(
     visitor: Visitor, carried: dict[str, str]

@@ -41,9 +41,8 @@ async def search(page: Page) -> View | Response:
     return View("search.html", "Search", later=lambda: _results(page, term))
 
 
-async def search_unlogged(page: Page) -> NoReturn:
-    """Search without the term in the address, for those who may go on to erase it."""
-    page.require("admin")
+async def search_unlogged(_: Page) -> NoReturn:
+    """Search without the term in the address: whoever asks, it may name a person to be erased."""
     raise Again
 
 

@@ -39,10 +39,11 @@ def keep(page: Page) -> NoReturn:
 async def ask(page: Page) -> View | Response:
     """Show the ways to sign in. Somebody who is signed in goes on to the page they wanted."""
     if not page.mistake and (person := page.person or await page.sign_in.who(page.request)):
-        if page.form.get("kept"):
-            page.person = person
-            return _confirmation(page)
-        return RedirectResponse(_next(page), 303)
+        if not (page.form.get("kept") or page.own_address):
+            return RedirectResponse(_next(page), 303)
+        page.person = person
+        # The script puts the page of a large form back.
+        return _confirmation(page) if page.form.get("kept") else _form(page)
     if "check" in page.query:
         hint = "Allow cookies for this site. Safari needs HTTPS for that, even on localhost."
         return _refusal(page, Problem(403, "your browser did not keep the cookie", hint))

@@ -4,12 +4,36 @@ const one = (selector, root = document) => root.querySelector(selector);
 const all = (selector, root = document) => [...root.querySelectorAll(selector)];
 const on = (type, listener) => addEventListener(type, listener, true);
 const parse = (html) => Object.assign(document.createElement("template"), { innerHTML: html }).content;
+
+// Times are relative to the database's clock, whatever that of this machine says. A kept page has an old time.
+const skew = Date.parse(one("#content").dataset.now) - Date.now();
+
+// A form that is too large for a cookie comes back as the answer to its POST. The tab keeps that page under the
+// address of a GET, so that Back and a reload neither send nor lose it, until the server no longer names its id.
+function keepLargeForm(main) {
+  const { address, kept } = main.dataset;
+  if (address) history.replaceState(null, "", address);
+  for (const name of Object.keys(sessionStorage)) {
+    const [kind, id] = name.split(" ");
+    if (kind === "rdq-form" && !kept.includes(id)) sessionStorage.removeItem(name);
+  }
+  if (!address) return;
+  const name = `rdq-form ${new URLSearchParams(location.search).get("sent")} ${address}`;
+  if (one("#not-kept")) {
+    if (sessionStorage[name]) main.innerHTML = sessionStorage[name];
+  } else {
+    const page = main.cloneNode(true);
+    for (const text of all("textarea, pre", page)) text.prepend("\n"); // the parser drops their first line break
+    sessionStorage[name] = page.innerHTML;
+  }
+}
+
+try {
+  keepLargeForm(one("main"));
+} catch {} // storage is forbidden or full, so the next page says that the form is not kept
+
 const content = one("#content");
 const live = one("#live");
-
-// A form that is too large for a cookie comes back as the answer to its POST. Back and a reload must not send it again.
-const { address } = one("main").dataset;
-if (address) history.replaceState(null, "", address);
 
 let settings = {};
 try {
@@ -17,9 +41,8 @@ try {
 } catch {} // storage is forbidden, so settings last for this page
 const isSet = (name) => settings[`rdq-${name}`] === "true";
 
-// Times are relative to the database's clock, whatever that of this machine says.
+// Times.
 
-const skew = Date.parse(content.dataset.now) - Date.now();
 const local = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "long" });
 const zone = () => (!isSet("utc") && local.resolvedOptions().timeZone) || "UTC";
 
