@@ -2,7 +2,7 @@
 
 import json
 import re
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime, timedelta, tzinfo
 from typing import Any, Final
 
 import msgspec
@@ -10,9 +10,11 @@ from markupsafe import Markup, escape
 
 from rdq_admin.operations.parsing import times
 from rdq_runner.text.terminal import visible
+from rdq_server.console import zones
 
 MOST_CHARACTERS: Final = 70_000
-_DATE: Final = re.compile(r"(?<= )\d{4}-\d\d-\d\d(?= )")
+# As rdq._utc_minute writes it.
+_UTC_MINUTE: Final = re.compile(r"(?<= )(\d{4}-\d\d-\d\d \d\d:\d\d) UTC\b")
 _MINUTE, _HOUR, _DAY = 60, 3600, 86400
 _UNITS: Final = (
     (2 * _DAY, "d", _DAY, "h", _HOUR),
@@ -37,10 +39,17 @@ def clip(value: object, most: int = 200) -> str:
     return text if len(text) <= most else f"{text[:most]}…"
 
 
-def unbroken_dates(text: str) -> Markup:
-    """Escape a sentence, and keep a browser from wrapping its dates at their hyphens."""
-    marked = _DATE.sub(r'<span class="nowrap">\g<0></span>', str(escape(safe(text))))
-    return Markup(marked)
+def in_zone(text: str, zone: tzinfo) -> Markup:
+    """Escape a sentence of the database, and write its times in a zone, each on one line."""
+
+    def local(found: re.Match[str]) -> str:
+        try:
+            at = datetime.fromisoformat(f"{found[1]}Z")
+        except ValueError:  # the sentence quotes somebody
+            return found[0]
+        return f'<span class="nowrap">{zones.written(at, zone, is_exact=True)}</span>'
+
+    return Markup(_UTC_MINUTE.sub(local, str(escape(safe(text)))))
 
 
 def quoted(text: str | None) -> str:
@@ -100,14 +109,9 @@ def age(moment: datetime, now: datetime) -> str:
     return f"{seconds} s ago" if 2 <= seconds < _MINUTE else relative(moment, now)
 
 
-def utc(moment: datetime | str) -> str:
-    """Return a time with its zone. One from JSON is a text, and may be ``-infinity``."""
-    if isinstance(moment, str):
-        try:
-            return utc(datetime.fromisoformat(moment))
-        except ValueError, OverflowError:
-            return moment
-    return f"{moment.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
+def utc(moment: datetime) -> str:
+    """Return a time in UTC."""
+    return zones.written(moment, UTC)
 
 
 def moment(text: str) -> datetime:
@@ -155,7 +159,7 @@ FILTERS: Final = (
     age,
     interval,
     clip,
-    unbroken_dates,
+    in_zone,
     quoted,
     exact,
     number,

@@ -1,11 +1,12 @@
 """What needs a person is seen first, and each figure says what it counts."""
 
 import re
+from zoneinfo import ZoneInfo
 
 from psycopg.types.json import Jsonb
 
 from rdq_server.console.pages.overview import CAUSES, MOST_ADVISED
-from rdq_server.console.text import unbroken_dates
+from rdq_server.console.text import in_zone
 from tests.support.browsers import visitor, words
 from tests.support.incidents import Incident, Outage
 from tests.support.servers import Api, Site
@@ -58,6 +59,15 @@ def test_a_task_says_that_probes_are_not_in_its_count_of_attempts(console: Api) 
     assert "extra attempts do not count" in viewer.get(f"/tasks/{task}").text
 
 
-def test_a_date_stays_on_one_line_and_the_rest_stays_text() -> None:
-    shown = unbroken_dates("<b> until 2027-01-05 08:01")
-    assert shown == '&lt;b&gt; until <span class="nowrap">2027-01-05</span> 08:01'
+def test_a_time_in_a_sentence_is_in_the_zone_and_the_rest_stays_text() -> None:
+    shown = in_zone("<b> 2027-13-05 08:01 UTC or 2027-01-05 23:01 UTC.", ZoneInfo("Europe/Berlin"))
+    local = '<span class="nowrap">2027-01-06 00:01 +01:00</span>'
+    assert shown == f"&lt;b&gt; 2027-13-05 08:01 UTC or {local}."
+
+
+def test_charts_and_the_end_of_a_recovery_are_in_the_visitors_zone(console: Api) -> None:
+    outage, viewer = Outage(console.site, {None: 3}), visitor(console, "viewer")
+    viewer.cookies.set("rdq-zone", "Asia/Kolkata")
+    assert re.search(r"keeps trying until \S+ \S+ \+05:30", words(viewer.get(outage.cause)))
+    chart = viewer.get(Incident(console.site, 2).cause).text
+    assert {*re.findall(r"<title>\d+ from \S+ \S+ (\S+)</title>", chart)} == {"+05:30"}
