@@ -2,6 +2,13 @@
 --
 -- What an index knows is looked up. Everything else is found by reading tasks for a limited time, and the answer says how far
 -- that got. A payload is redacted before it is read, so that not even the time of a search depends on a hidden value.
+--
+-- A look-alike is a task that has the term only within something longer, as customer 94711 has 4711. So that they bury
+-- no whole value, a search for a number or an address has up to three stages, which its cursor carries across calls:
+--
+--   ahead   lists every hit but the look-alikes, until all is read or its allowance is spent
+--   back    reads that stretch again from its first look-alike, and lists only the look-alikes
+--   plain   lists every hit. A search for words has only this stage: their parts are what people look for
 
 create or replace function rdq.search(
   term text,
@@ -19,6 +26,7 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   reads_all constant boolean := coalesce(status collate "C" = 'ALL', false);
+  deadline constant timestamptz := clock_timestamp() + interval '1 second';
   known jsonb;
   reach record;
 begin
@@ -34,10 +42,22 @@ begin
   perform rdq._warn_if_copied('the term', term);
   known := rdq._look_up(term collate "C", queue collate "C", max_rows);
   hits := case when after is null then known else '[]' end;
-  reach := rdq._scan_tasks(
-    term collate "C", queue collate "C", status collate "C", reads_all, max_rows - jsonb_array_length(hits), after,
-    array(select (k.hit ->> 'id')::uuid from jsonb_array_elements(known) k (hit) where k.hit ->> 'kind' = 'task')
-  );
+  select 0, 0, 0, after into tasks_read, payloads_read, payloads_cut, page;
+  loop
+    reach := rdq._scan_tasks(
+      term collate "C", queue collate "C", status collate "C", reads_all, max_rows - jsonb_array_length(hits),
+      deadline, page collate "C",
+      array(select (k.hit ->> 'id')::uuid from jsonb_array_elements(known) k (hit) where k.hit ->> 'kind' = 'task')
+    );
+    hits := hits || reach.hits;
+    tasks_read := tasks_read + reach.tasks_read;
+    payloads_read := payloads_read + reach.payloads_read;
+    payloads_cut := payloads_cut + reach.payloads_cut;
+    read_until := coalesce(reach.read_until, read_until);
+    page := reach.page;
+    -- While hits are held back, a call uses its whole second, so that few pages are empty.
+    exit when not reach.owes_hits or jsonb_array_length(hits) >= max_rows or clock_timestamp() > deadline;
+  end loop;
   select
     coalesce(
       jsonb_agg(
@@ -46,10 +66,9 @@ begin
           h.hit ->> 'id' collate "C" desc
       ),
       '[]'
-    ),
-    reach.tasks_read, reach.payloads_read, reach.payloads_cut, reach.read_until, reach.page
-  into hits, tasks_read, payloads_read, payloads_cut, read_until, page
-  from (select rdq._described(h.hit, term) as hit from jsonb_array_elements(hits || reach.hits) h (hit) offset 0) h;
+    )
+  into hits
+  from (select rdq._described(h.hit, term) as hit from jsonb_array_elements(hits) h (hit) offset 0) h;
   if page is not null then
     raise notice 'the search has not read every task' using hint = 'To go on, give the column "page" as the argument "after".';
   elsif hits = '[]' and not reads_all then
@@ -86,9 +105,14 @@ it reads only the type and what you see of the message.
 A call stops at `max_rows` hits, or after a second. To go on, give `page` as `after`; it is null when all were read. `read_until` is the
 time of the last task read. `payloads_read` is less than `tasks_read` where you are not an inspector.
 
+If the term has a digit or an `@`, look-alikes come after the other hits, also across calls, so a page can be empty.
+These are the tasks that were submitted with the term but do not carry it, or whose errors have it within a longer word
+or number. They wait until all is read, or 100,000 further tasks, among which a look-alike counts as ten. Each task is
+counted and listed once, unless it changes between the calls.
+
 `ALL` goes by descending ids, which rdq makes from the time. So a task whose producer or broker gave it an id may come on any page.
-Another status goes in the order of `rdq.tasks`, and needs a queue unless it is `DEAD`. It also stops at 1,000 tasks or 8 MiB, and reads
-the first 64 KiB of a payload; `payloads_cut` counts those that were longer.
+Another status goes in the order of `rdq.tasks`, and needs a queue unless it is `DEAD`. Unless look-alikes wait, it also
+stops at 1,000 tasks or 8 MiB. It reads the first 64 KiB of a payload; `payloads_cut` counts those that were longer.
 
 Errors: RD001, RD002, RD007.';
 
@@ -204,11 +228,37 @@ begin
 end
 $$;
 
--- Reads tasks one by one for rdq.search, at least one, until it has max_hits or runs out of time or bytes. page is
--- where to go on. The tasks in "known" were already found by _look_up(), and are not reported again.
+-- Parses the cursor of a search, which is "position", "position;ahead;mark;spent" or "position;back;mark". Both places
+-- are cursors of _page(). In the stage ahead, mark is just before the first look-alike, and spent is 0 until there is
+-- one. In the stage back, mark is where the stage ahead has stopped. An empty place is the beginning, or there the end.
+create or replace function rdq._search_cursor(
+  term text, after text, out stage text, out place text, out mark text, out spent integer
+)
+language plpgsql stable
+as $$
+begin
+  if after !~ '^([^;]+|[^;]+;ahead;[^;]*;[0-9]{1,9}|[^;]*;back;[^;]*)$' then
+    raise sqlstate 'RD002' using
+      message = format('after is not valid: %s', left(after, 80)),
+      hint = 'Give the value of the column "page" of the previous call.';
+  end if;
+  stage := case
+    when after is null and term ~ '[0-9@]' then 'ahead'
+    else coalesce(nullif(split_part(after, ';', 2), ''), 'plain')
+  end;
+  place := nullif(split_part(after, ';', 1), '');
+  mark := nullif(split_part(after, ';', 3), '');
+  spent := coalesce(nullif(split_part(after, ';', 4), '')::integer, 0);
+end
+$$;
+
+-- Reads tasks one by one for rdq.search, at least one, until it has max_hits, runs out of time or bytes, or ends the
+-- stage ahead. page is where to go on, and owes_hits says that look-alikes are still to be listed. The tasks in "known"
+-- were already found by _look_up(), and are not reported again.
 create or replace function rdq._scan_tasks(
-  term text, queue text, status text, reads_all boolean, max_hits integer, after text, known uuid[],
-  out hits jsonb, out tasks_read integer, out payloads_read integer, out payloads_cut integer, out read_until timestamptz, out page text
+  term text, queue text, status text, reads_all boolean, max_hits integer, deadline timestamptz, after text,
+  known uuid[], out hits jsonb, out tasks_read integer, out payloads_read integer, out payloads_cut integer,
+  out read_until timestamptz, out page text, out owes_hits boolean
 )
 language plpgsql stable
 set enable_seqscan = off
@@ -221,15 +271,23 @@ as $$
 declare
   most_tasks constant integer := case when not reads_all then 1000 end;
   max_bytes constant integer := case when not reads_all then 65536 end;
-  deadline constant timestamptz := clock_timestamp() + interval '1 second';
+  -- The stage ahead reads so many tasks after its first look-alike. Where most are look-alikes, it gives up sooner.
+  allowance constant integer := 100000;
+  cost_of_look_alike constant integer := 10;
+  start constant record := rdq._search_cursor(term, after);
+  stage text := start.stage;
+  mark text := start.mark;
+  spent integer := start.spent;
+  turned_at constant record := rdq._page_end(mark);
   visible constant text[] := rdq._queue_patterns('viewer');
   hidden constant jsonb := rdq._hidden_by_queue();
   sieves constant bytea[] := rdq._term_sieves(array[term], is_folded => term collate "C" ~ '@');
   seams constant bytea[] := rdq._term_seams(array[term]);
   pattern constant text := rdq._term_regex(array[term], 'part');
   whole constant text := rdq._term_regex(array[term], 'value');
+  within constant text := format('[0-9A-Za-z](?:%1$s)|(?:%1$s)[0-9A-Za-z]', pattern);
   id_end constant text := case when length(rdq._pasted(term)) = 8 then rdq._pasted(term) end;
-  below constant uuid := coalesce((rdq._page_end(after)).task_id, uuid 'ffffffff-ffff-ffff-ffff-ffffffffffff');
+  below constant uuid := coalesce((rdq._page_end(start.place)).task_id, uuid 'ffffffff-ffff-ffff-ffff-ffffffffffff');
   -- An explicit cursor, because a "for" loop over a query fetches fifty rows at a time, between which the time limit
   -- could not be checked.
   tasks no scroll cursor for
@@ -242,7 +300,7 @@ declare
       -- A left join, so that a ticket whose task was deleted by hand still counts. A short page would pass for the last
       -- one.
       select k.task_id, k.at, coalesce(t.queue, queue), t.dedupe_key, t.lane, t.headers, t.payload, t.first_payload_hash
-      from rdq._task_keys(queue, status, most_tasks, after) k
+      from rdq._task_keys(queue, status, most_tasks, start.place) k
       left join lateral (select t.* from rdq.task t where t.id = k.task_id limit 1) t on true
       where not reads_all
     ) k
@@ -259,7 +317,14 @@ declare
           when c.part = 'dedupe_key' or reads_all and c.part is not null then coalesce(w.part, c.part)
           else coalesce(q.part, w.part, c.part)
         end as found_in,
-        w.part is not null as carries, p.passages
+        w.part is not null as carries, p.passages,
+        -- No later attempt, checkpoint or result takes this back, or both stages would leave the task out.
+        case
+          when start.stage = 'plain' or right(k.id::text, 8) = id_end or not rdq._is_saved_part(w.part) then false
+          when not rdq._is_saved_part(c.part) then true
+          when q.part is not null then exists (select from rdq._errors_with(k.id, hidden -> k.queue, sieves, within))
+          else false
+        end as looks_alike
       from (select case when hidden -> k.queue = '[]' then k.payload else rdq._shown_payload(k.payload, hidden -> k.queue) end as payload offset 0) s
       cross join lateral (
         select rdq._passages(case when reads_all then s.payload else substr(s.payload, 1, max_bytes) end, sieves, seams)
@@ -308,6 +373,9 @@ declare
     ) m on true;
   task record;
   last_id uuid;
+  is_over boolean;
+  is_first_look_alike boolean;
+  tasks_seen integer := 0;
   found_hits jsonb[] := '{}';
   bytes_left bigint := 8 * 1024 * 1024;
 begin
@@ -316,20 +384,46 @@ begin
   loop
     fetch tasks into task;
     exit when not found;
-    if last_id is not null and (cardinality(found_hits) >= max_hits or bytes_left <= 0 or clock_timestamp() > deadline) then
-      page := rdq._page(coalesce(read_until, 'infinity'), case when reads_all then rdq._id_between(last_id, task.id) else last_id end);
-      exit;
+    is_over := cardinality(found_hits) >= max_hits or bytes_left <= 0 or spent >= allowance
+      or clock_timestamp() > deadline;
+    is_first_look_alike := stage = 'ahead' and spent = 0 and task.looks_alike and task.id <> all (known);
+    if last_id is not null and (is_over or is_first_look_alike) then
+      page := rdq._page(
+        coalesce(read_until, 'infinity'), case when reads_all then rdq._id_between(last_id, task.id) else last_id end
+      );
+      exit when is_over;
+    end if;
+    if is_first_look_alike then
+      mark := coalesce(page, start.place);
+      page := null;
+    end if;
+    if stage = 'back' and (
+      case
+        when reads_all then task.id < turned_at.task_id
+        when status in ('PENDING', 'IN_FLIGHT') then (task.at, task.id) > (turned_at.at, turned_at.task_id)
+        else (task.at, task.id) < (turned_at.at, turned_at.task_id)
+      end
+    ) then
+      stage := 'plain';
     end if;
     last_id := task.id;
     continue when task.carries is null;
-    tasks_read := tasks_read + 1;
-    payloads_read := payloads_read + (task.size is not null)::integer;
+    tasks_seen := tasks_seen + 1;
     read_until := task.at;
     if not reads_all then
-      payloads_cut := payloads_cut + (task.size > max_bytes is true)::integer;
       bytes_left := bytes_left - least(coalesce(task.size, 0), max_bytes) - task.more_bytes;
     end if;
-    if task.found_in is not null and task.id <> all (known) then
+    if stage <> 'back' then
+      tasks_read := tasks_read + 1;
+      payloads_read := payloads_read + (task.size is not null)::integer;
+      payloads_cut := payloads_cut + (task.size > max_bytes is true)::integer;
+    end if;
+    if stage = 'ahead' and (is_first_look_alike or spent > 0) then
+      spent := spent + case when task.looks_alike then cost_of_look_alike else 1 end;
+    end if;
+    if task.found_in is not null and task.id <> all (known)
+      and (stage = 'plain' or task.looks_alike = (stage = 'back'))
+    then
       found_hits := found_hits || jsonb_build_object(
         'kind', 'task', 'id', task.id, 'found_in', task.found_in, 'carries', task.carries, 'matches',
         rdq._excerpts(
@@ -340,7 +434,14 @@ begin
   end loop;
   close tasks;
   hits := to_jsonb(found_hits);
-  page := case when tasks_read = most_tasks then rdq._page(read_until, last_id) else page end;
+  page := case when tasks_seen = most_tasks then rdq._page(read_until, last_id) else page end;
+  owes_hits := spent > 0 or stage = 'back' and page is not null;
+  page := case
+    when spent > 0 and (page is null or spent >= allowance) then format('%s;back;%s', mark, page)
+    when page is null or stage = 'plain' then page
+    when stage = 'ahead' then format('%s;ahead;%s;%s', page, mark, spent)
+    else format('%s;back;%s', page, mark)
+  end;
 end
 $$;
 

@@ -192,7 +192,8 @@ async def search(call: Call, query: SearchQuery) -> Response:
     """Find an id, a fingerprint, a dedupe key, or text in headers, payloads and errors.
 
     With the `status` `ALL`, a request reads tasks of every status and the archive, newest first,
-    for about a second. With another, it reads at most 1,000, and all but `DEAD` need a `queue`.
+    for about a second. With another, it usually reads 1,000, and all but `DEAD` need a `queue`.
+    Tasks that only look like a number or an address come last, as `rdq.search` describes.
     """
     return linked(call, await _found(call, query))
 

@@ -41,6 +41,21 @@ def test_a_search_of_all_finds_what_an_erasure_takes(api: Api, site: Site) -> No
     assert (row["verb"], row["reason"]) == ("erase", "[erased] asked")
 
 
+def test_the_pages_of_a_search_have_the_whole_value_first_and_each_task_once(
+    api: Api, site: Site
+) -> None:
+    queue, client = site.queue(), api.client("inspector")
+    order = letter(site, queue, b'{"order": 4711}')
+    letter(site, queue, b'{"customer": 94711}', count=1100)
+    asked = {"term": "4711", "queue": queue, "max_rows": 400}
+    pages = [client.get("/v1/search", params=asked).json()]
+    while after := pages[-1]["next"]:
+        pages.append(client.get("/v1/search", params=asked | {"after": after}).json())
+    ids = [hit["id"] for page in pages for hit in page["items"]]
+    assert (ids[0], len(ids), len(set(ids))) == (order, 1101, 1101)
+    assert sum(page["tasks_read"] for page in pages) == 1101
+
+
 def test_it_answers_with_matches_doubts_and_gaps(api: Api, site: Site) -> None:
     queue, admin = site.queue(), api.client("admin")
     place, packed = (letter(site, queue, each) for each in (b'{"lat": 52.4711}', b"\x1f\x8b"))

@@ -2,6 +2,7 @@
 
 import re
 from datetime import UTC, datetime
+from html import unescape
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
@@ -101,12 +102,15 @@ def test_a_search_shows_the_whole_value_before_those_that_look_alike(
 ) -> None:
     queue = site.queue()
     letter(site, queue, b'{"order": 47112}')
-    letter(site, queue, b'{"customer": "C-947112"}', count=210)
-    shown = words(visitor(console, "inspector").get(f"/search?term=47112&queue={queue}"))
-    assert "1 with the whole value" in shown
-    assert "Reading on for the whole value only, it has found 1 task." in shown
-    first, *others = re.findall(r"payload, (\w+):", shown)
-    assert (first, set(others)) == ("order", {"customer"})
+    letter(site, queue, b'{"customer": "C-947112"}', count=70)
+    ada, address = visitor(console, "inspector"), f"/search?term=47112&queue={queue}"
+    shown = [page := ada.get(address)]
+    assert "1 with the whole value" in words(page)
+    while further := re.search(r'rel="next" href="([^"]+)"', shown[-1].text):
+        shown.append(ada.get(unescape(further[1])))
+    fields = [field for page in shown for field in re.findall(r"payload, (\w+):", words(page))]
+    assert fields == ["order"] + 70 * ["customer"]
+    assert "only look like the term. There are no more." in words(shown[-1])
 
 
 @pytest.mark.parametrize(

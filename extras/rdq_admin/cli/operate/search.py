@@ -2,7 +2,6 @@
 
 import json
 import re
-import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
@@ -20,7 +19,6 @@ from rdq_admin.cli.output.results import Output, counted, say
 from rdq_admin.cli.output.tables import console, is_screen
 from rdq_admin.cli.redaction import is_news, say_redacted
 from rdq_admin.cli.session import CommandSession, Row
-from rdq_admin.operations import searches
 from rdq_admin.operations.statements import query
 from rdq_admin.operations.wording.hits import matched
 from rdq_runner.text.terminal import visible
@@ -59,27 +57,10 @@ class Search:
                     found = counted(len(self._hits), "hit")
                     progress.update(self.total["tasks_read"], f"tasks read so far, with {found}")
 
-    def look_ahead(self, page: Callable[..., Row], limit: int) -> Search:
-        """Return this search of a first page, with the whole values that lie beyond it."""
-        after, deadline = self.total["page"], time.monotonic() + searches.LOOK_AHEAD_SECONDS
-        whole = list(filter(searches.is_whole, self.hits))
-        known = len(whole)
-        # One place is left, because only a call that may have a hit tells where to go on.
-        while after and len(whole) < limit - 1 and time.monotonic() < deadline:
-            row = page(max_rows=searches.LOOK_AHEAD_ROWS, after=after)
-            whole += filter(searches.is_whole, row["hits"])
-            after = row["page"]
-        if len(whole) == known:
-            return self
-        # The page is read again, so that --after skips none of the hits that have made room.
-        again = Search(_hits={_key(hit): hit for hit in whole[: limit - 1]})
-        again.read(page, limit)
-        return again
-
     @property
     def hits(self) -> list[Row]:
-        """What is no task, then the tasks that carry the term, and then the rest; newest first."""
-        return searches.ranked(self._hits.values())
+        """The hits of all pages, with those that do not carry the term last, as in one page."""
+        return sorted(self._hits.values(), key=lambda hit: hit.get("carries") is False)
 
     def gaps(self) -> Iterator[str]:
         """Yield a sentence for each way in which the payloads of the tasks were not read."""
@@ -150,8 +131,6 @@ def search(
     is_redacted = is_news(session, output, queue)
     try:
         found.read(page, limit, after)
-        if after is None and searches.may_hide_whole(term, found.hits):
-            found = found.look_ahead(page, limit)
     except KeyboardInterrupt:
         if not found.pages:
             raise

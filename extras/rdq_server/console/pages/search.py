@@ -5,7 +5,6 @@ from typing import Final, NoReturn
 
 from starlette.responses import RedirectResponse, Response
 
-from rdq_admin.operations import searches
 from rdq_admin.operations.parsing import ids
 from rdq_admin.operations.statements import call, query
 from rdq_server.console.page import Again, Page, Routes, View
@@ -16,7 +15,6 @@ from rdq_server.http.problems import explained
 
 PATIENCE_SECONDS: Final = 3
 """For so long, a search of all tasks goes on by itself while it finds nothing."""
-MOST_BEYOND: Final = 20
 _PATHS: Final = {"task": "/tasks", "redrive": "/runs", "run": "/runs", "cause": "/causes"}
 _COUNTS: Final = ("tasks_read", "payloads_read")
 
@@ -70,9 +68,6 @@ async def _results(
             reach = row | {name: reach[name] + row[name] for name in _COUNTS}
             if (hits := decoded(row["hits"])) or not row["page"] or time.monotonic() >= deadline:
                 break
-        if max_rows is None and not page.get("after") and searches.may_hide_whole(term, hits):
-            beyond = await _whole_beyond(page, asked, row["page"])
-            hits, reach["beyond"] = searches.ranked(hits + beyond), len(beyond)
     except Error as error:
         if error.field:
             raise
@@ -82,18 +77,6 @@ async def _results(
         hit["url"] = page.url(_PATHS[hit["kind"]], hit["id"])
     kept = None if hits or reach["page"] else await retention(page, queue)
     return {**nothing, "hits": hits, "reach": reach, "retention": kept}
-
-
-async def _whole_beyond(page: Page, asked: Row, after: str | None) -> list[Row]:
-    """Return a page of the tasks that carry the term, and that later pages would list."""
-    whole: list[Row] = []
-    asked = asked | {"max_rows": searches.LOOK_AHEAD_ROWS}
-    deadline = time.monotonic() + searches.LOOK_AHEAD_SECONDS
-    while after and len(whole) < MOST_BEYOND and time.monotonic() < deadline:
-        [row] = await page.rows(query("search", **asked, after=after))
-        whole += filter(searches.is_whole, decoded(row["hits"]))
-        after = row["page"]
-    return whole[:MOST_BEYOND]
 
 
 ROUTES: Final[Routes] = {"GET /search": search, "POST /search": search_unlogged}

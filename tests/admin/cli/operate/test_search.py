@@ -41,8 +41,9 @@ def test_a_search_goes_through_its_pages_and_says_where_it_has_stopped(
     rdq: Rdq, dead: Dead, db: Connection
 ) -> None:
     wanted = {str(task_id) for task_id in dead.letters(3, payload="wanted")}
-    db.execute("select rdq.submit('mails', 'h', 'n' || n) from generate_series(1, 1001) n")
-    done = rdq("task", "search", "n100", "--status", "PENDING", "--queue", "mails", "--json")
+    payload = "case when n in (1, 500, 1001) then 'needle' else 'hay' end"
+    db.execute(f"select rdq.submit('mails', 'h', {payload}) from generate_series(1, 1001) n")
+    done = rdq("task", "search", "needle", "--status", "PENDING", "--queue", "mails", "--json")
     whole = json.loads(done.stdout)
     assert (len(whole["hits"]), whole["tasks_read"], whole["page"]) == (3, 1001, None)
     assert "tasks read so far" in done.stderr
@@ -56,15 +57,16 @@ def test_a_search_goes_through_its_pages_and_says_where_it_has_stopped(
     assert "only what follows --after" in rdq("task", "search", "x", "--after", page).stderr
 
 
-def test_a_whole_value_beyond_the_limit_comes_first_and_no_other_hit_is_skipped(
+def test_a_whole_value_beyond_the_limit_comes_first_and_every_hit_comes_once(
     rdq: Rdq, dead: Dead
 ) -> None:
     [order] = dead.letters(payload='{"order": 4711}')
-    alike = dead.letters(8, payload='{"customer": 947110}')
+    alike = dead.letters(600, payload='{"customer": 947110}')
     first = found(rdq, "4711", "--limit", 3)
     assert [hit["field"] for hit in first["hits"]] == ["order", "customer", "customer"]
-    rest = found(rdq, "4711", "--after", first["page"])
-    assert {UUID(hit["id"]) for hit in first["hits"] + rest["hits"]} == {order, *alike}
+    rest = found(rdq, "4711", "--after", first["page"], "--limit", 1000)
+    ids = [UUID(hit["id"]) for hit in first["hits"] + rest["hits"]]
+    assert (ids[0], sorted(ids[1:])) == (order, sorted(alike))
 
 
 def test_an_interrupted_search_shows_what_it_has_found(
