@@ -1,13 +1,28 @@
 -- Expired: no redrive sends a letter whose deadline has passed, unless its caller names the letter by its id, or gives
 -- the option "expired". The deadline is the task's own (_expired_among()), and not one that a redrive has given.
 --
--- _requested() counts such letters in run.left_out, and _letters_of() then leaves them out. A letter whose deadline
--- passes later is skipped by the step that would send it. A run keeps the option as the key "expired" of run.filter.
+-- _without_expired() counts such letters in run.left_out, and _letters_of() then leaves them out. A letter whose
+-- deadline passes later is skipped by the step that would send it. A run keeps the option as the key "expired" of
+-- run.filter.
 
 -- Tells whether a run leaves out the expired letters among those that it selects.
 create or replace function rdq._leaves_expired(run rdq.run) returns boolean
 language sql immutable
 return run.verb = 'redrive' and not run.is_listed and not run.filter ?| '{task_ids,expired}';
+
+-- Returns a run that leaves its expired letters out, if it should and has any.
+create or replace function rdq._without_expired(run rdq.run) returns rdq.run
+language plpgsql stable
+as $$
+begin
+  if rdq._leaves_expired(run) then
+    run.left_out := (
+      select jsonb_strip_nulls(jsonb_build_object('expired', nullif(count(*), 0))) from rdq._expired_letters(run)
+    );
+  end if;
+  return run;
+end
+$$;
 
 -- Returns the letters that a run would select if their deadlines had not passed when it began. blocked is the id of the
 -- strict lane that waits for one.

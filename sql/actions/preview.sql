@@ -53,6 +53,7 @@ declare
   by_groups constant boolean := task_ids is null and 'dead' = any (run.states) and run.verb not in ('archive', 'cancel')
     and not (run.verb = 'redrive' and criteria ? 'lane') and spared = '{}' and not run.left_out ? 'expired'
     and not exists (select from rdq._letters_out(null) d where rdq._matches(d, criteria, run.queues));
+  asked rdq.run := run;
   others rdq.run := run;
   counts jsonb;
   classes jsonb;
@@ -60,6 +61,8 @@ declare
   -- fingerprint. Those of dead letters are kept only for a cancel: an index finds them again cheaply.
   chosen uuid[];
   retrying uuid[];
+  of_tasks text[];
+  may_have_expired boolean;
 begin
   perform rdq._analyze_flooded();
   others.states := array_remove(run.states, case when by_groups then 'dead' end);
@@ -88,6 +91,18 @@ begin
     ) c;
   end if;
   run := rdq._with_counts(run, counts);
+  select w.* into of_tasks, may_have_expired
+  from rdq._task_warnings(run, task_ids, classes, retrying) w
+  where run.verb = 'redrive';
+  -- To count the expired letters reads each task once more, so it waits until the warnings have seen a reason for it.
+  if may_have_expired and not asked.left_out ? 'expired' then
+    asked := rdq._without_expired(asked);
+    if asked.left_out ? 'expired' then
+      select p.* into matched, states, left_out, groups, warnings
+      from rdq._preview_run(asked, options, task_ids, edits) p;
+      return;
+    end if;
+  end if;
   perform rdq._check_run(run, options, task_ids, edits);
   matched := run.matched;
   left_out := run.left_out;
@@ -106,7 +121,7 @@ begin
     where r.letters > 0
   ) || rdq._rival_warnings(run, task_ids, chosen) || case run.verb
     when 'redrive' then rdq._expiry_warnings(run, task_ids) || rdq._broker_warnings(run, task_ids)
-      || rdq._task_warnings(run, task_ids, classes, retrying) || rdq._edit_warnings(run, task_ids)
+      || of_tasks || rdq._edit_warnings(run, task_ids)
       || case when states ? 'retrying' then rdq._retry_warnings(retrying) end || array(
       select 'nothing guards this redrive: if the fix did not work, it may send them all before it halts; slow start would try ten'
       where run.is_open and run.matched > 10

@@ -130,10 +130,6 @@ begin
   );
   if (options ->> 'expired')::boolean then
     run.filter := run.filter || '{"expired": true}';
-  elsif rdq._leaves_expired(run) then
-    run.left_out := (
-      select jsonb_strip_nulls(jsonb_build_object('expired', nullif(count(*), 0))) from rdq._expired_letters(run)
-    );
   end if;
   run.edit := case when run.patch is not null then 'patch' end;
   perform rdq._check_rate((options ->> 'spread')::interval, run.per_second), rdq._check_target(run.to_queue, run.to_handler, run.to_handler_version);

@@ -105,6 +105,7 @@ begin
   end if;
   run.run_id := rdq.uuid_v7();
   perform rdq._analyze_flooded();
+  run := rdq._without_expired(run);
   for chosen in select c.* from rdq._choose(run, task_ids) c loop
     perform rdq._add_batch(run.run_id, 1000000 * coalesce(array_position(run.states, chosen.state), 0), chosen.state, chosen.ids)
     where chosen.left_out is null;

@@ -2,9 +2,11 @@
 -- rdq.task are estimated from a sample. In the sentences, {a|b} is the singular and the plural, for _inflected().
 
 -- Returns warnings about what could go wrong if a redrive started now, one sentence each. counts are those of
--- _preview(), and retrying are the selected tasks that are not dead.
-create or replace function rdq._task_warnings(run rdq.run, task_ids uuid[], counts jsonb, retrying uuid[])
-returns text[]
+-- _preview(), and retrying are the selected tasks that are not dead. may_have_expired is false if it has read every
+-- letter, and none has a deadline.
+create or replace function rdq._task_warnings(
+  run rdq.run, task_ids uuid[], counts jsonb, retrying uuid[], out warnings text[], out may_have_expired boolean
+)
 language plpgsql stable
 set enable_nestloop = on
 set jit = off
@@ -37,13 +39,27 @@ declare
   -- That may miss a few letters in doubt. If it has none, so many of the likeliest are looked at.
   most_suspects constant integer := 100;
 begin
-  return array(
-    with sample as materialized (
-      select d.task_id, d.queue, d.life, d.blocks, rdq._letter(d) as letter
-      from rdq._letters_of(run, selection, task_ids) d
-      where uuid_hash_extended(d.task_id, 0) % stride = 0
-    )
-    select concat(w.about, w.count, ' ', format(rdq._inflected(w.words, w.count::bigint), c.versions))
+  with sample as materialized (
+    select d.task_id, d.queue, d.life, d.blocks, rdq._letter(d) as letter, a.*
+    from rdq._letters_of(run, selection, task_ids) d
+    cross join lateral (
+      select
+        bool_or(a.life_deadline is not null) as has_deadline,
+        bool_or(a.life = d.life and a.late_outcome = 'SUCCEEDED') as succeeded_late,
+        -- Spares most letters _may_have_happened(), which would read their attempts again.
+        d.life > 0 or d.reason = 'AMBIGUOUS'
+          or bool_or(rdq._leaves_doubt(a.outcome, a.error_class, a.error_type, a.detail)) as is_suspect
+      from rdq.attempt a
+      where a.task_id = d.task_id
+    ) a
+    where uuid_hash_extended(d.task_id, 0) % stride = 0
+  ),
+  sentence as materialized (
+    select
+      case when w.count > 0
+        then concat(w.about, w.count, ' ', format(rdq._inflected(w.words, w.count::bigint), c.versions))
+      end as warning,
+      s.has_deadline
     from (
       select
         sum(d.size) filter (where d.error_class = 'PERMANENT') as permanent,
@@ -59,7 +75,9 @@ begin
     cross join (
       select
         least(doubt_stride * count(*) filter (
-          where case when uuid_hash_extended(d.task_id, 0) % doubt_stride = 0 then rdq._may_have_happened(d.letter) end
+          where case when d.is_suspect and uuid_hash_extended(d.task_id, 0) % doubt_stride = 0
+            then rdq._may_have_happened(d.letter)
+          end
         ), run.matched) as in_doubt,
         least(stride * count(*) filter (
           where d.queue = any (holding_queues) and (select true from rdq._dead_event(d.task_id, d.queue, 'SENT'))
@@ -75,7 +93,8 @@ begin
             ) is not null
         ), run.matched) as key_held,
         least(stride * count(*) filter (where t.withdrawn_at > rdq._overrules_until(run)), run.matched) as withdrawn,
-        least(stride * count(*) filter (where t.withdrawn_at <= rdq._overrules_until(run)), run.matched) as overruled
+        least(stride * count(*) filter (where t.withdrawn_at <= rdq._overrules_until(run)), run.matched) as overruled,
+        bool_or(d.has_deadline or t.give_up_at is not null) as has_deadline
       from sample d
       cross join lateral (
         select t.give_up_at, t.run_at, t.dedupe_key, rdq._span(t.give_up_at, t.run_at, t.created_at) as span, case
@@ -98,15 +117,18 @@ begin
     cross join (
       select least(stride * count(*), run.matched) as succeeded_late
       from (
-        select d.task_id, d.life from sample d
+        select from sample d where d.succeeded_late
         union all
-        select g.id, (select d.life from rdq.due d where d.task_id = g.id) from unnest(retrying) g (id)
+        select
+        from unnest(retrying) g (id)
+        cross join lateral (
+          select from rdq.attempt a
+          where a.task_id = g.id and a.life = (select d.life from rdq.due d where d.task_id = g.id)
+            and a.late_outcome = 'SUCCEEDED'
+          limit 1
+        ) a
         where uuid_hash_extended(g.id, 0) % stride = 0
       ) t
-      cross join lateral (
-        select from rdq.attempt a
-        where a.task_id = t.task_id and a.life = t.life and a.late_outcome = 'SUCCEEDED' limit 1
-      ) a
     ) l
     cross join (
       select count(*) filter (where not d.blocks) as passed, count(*) filter (where d.blocks and d.reason <> 'BEHIND' and (
@@ -160,8 +182,11 @@ begin
           '{has|have} in fact succeeded late, after a cancel or an expired lease: '
           'a redrive does {its|their} work again')
     ) w (count, about, words)
-    where w.count > 0
-  );
+  )
+  select
+    array(select w.warning from sentence w where w.warning is not null),
+    stride > 1 or exists (select from sentence w where w.has_deadline)
+  into warnings, may_have_expired;
 end
 $$;
 
