@@ -217,21 +217,7 @@ create or replace function rdq._doctor_bloat(least_bytes bigint default 67108864
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
 as $$
-  with width as materialized (
-    select
-      a.attrelid, a.attnum,
-      coalesce(
-        case when a.attstattarget = 0 and pg_total_relation_size(c.oid) > least_bytes
-          then rdq._sampled_width(c.oid, a.attname)
-        end,
-        (1 - s.null_frac) * s.avg_width, case when a.attlen > 0 then a.attlen else 32 end
-      ) as bytes
-    from pg_class c
-    join pg_attribute a on a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped
-    left join pg_stats s on s.schemaname = 'rdq' and s.tablename = c.relname and s.attname = a.attname
-    where c.relnamespace = 'rdq'::regnamespace and c.relkind = 'r'
-  ),
-  relation as (
+  with relation as (
     select 'table' as kind, t.name, t.oid as table, null::smallint[] as columns, t.live_rows, pg_relation_size(t.oid) as bytes
     from rdq._table_facts() t
     where t.known
@@ -241,6 +227,23 @@ as $$
     join pg_index i on i.indrelid = t.oid
     join pg_class c on c.oid = i.indexrelid
     where t.known
+  ),
+  -- Widths are sampled only where the headers of the rows alone do not explain the size.
+  suspect as materialized (
+    select r.* from relation r
+    where r.bytes > least_bytes and r.bytes > 4 * r.live_rows * case r.kind when 'index' then 24 else 36 end
+  ),
+  width as materialized (
+    select
+      a.attrelid, a.attnum,
+      coalesce(
+        case when a.attstattarget = 0 then rdq._sampled_width(c.oid, a.attname) end,
+        (1 - s.null_frac) * s.avg_width, case when a.attlen > 0 then a.attlen else 32 end
+      ) as bytes
+    from pg_class c
+    join pg_attribute a on a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped
+    left join pg_stats s on s.schemaname = 'rdq' and s.tablename = c.relname and s.attname = a.attname
+    where c.oid = any (array(select r.table from suspect r))
   )
   select
     'info', r.kind || ' rdq.' || r.name,
@@ -249,20 +252,19 @@ as $$
       when 'index' then format('reindex index concurrently rdq.%I;', r.name)
       else format('vacuum (full, analyze) rdq.%I;  -- nobody can use the table meanwhile; or leave it: the space is used again', r.name)
     end
-  from relation r
-  where r.bytes > least_bytes
-    and r.bytes > 4 * r.live_rows * (
-      -- The estimated bytes for each row: its columns, its header, and the space that a B-tree or a fillfactor leaves
-      -- free.
-      select case r.kind when 'index' then 24 + 1.4 * sum(w.bytes) else (36 + sum(w.bytes)) * 100 / coalesce((
-        select o.option_value::integer
-        from pg_class c
-        cross join lateral pg_options_to_table(c.reloptions) o
-        where c.oid = r.table and o.option_name = 'fillfactor'
-      ), 100) end
-      from width w
-      where w.attrelid = r.table and (r.columns is null or w.attnum = any (r.columns))
-    )
+  from suspect r
+  where r.bytes > 4 * r.live_rows * (
+    -- The estimated bytes for each row: its columns, its header, and the space that a B-tree or a fillfactor leaves
+    -- free.
+    select case r.kind when 'index' then 24 + 1.4 * sum(w.bytes) else (36 + sum(w.bytes)) * 100 / coalesce((
+      select o.option_value::integer
+      from pg_class c
+      cross join lateral pg_options_to_table(c.reloptions) o
+      where c.oid = r.table and o.option_name = 'fillfactor'
+    ), 100) end
+    from width w
+    where w.attrelid = r.table and (r.columns is null or w.attnum = any (r.columns))
+  )
 $$;
 
 -- Returns the bytes that a column without statistics takes in a row, on average; null if it finds no row.
