@@ -107,8 +107,7 @@ select
   )) as oldest_sent_age,
   array(select d.key from jsonb_each(s.listening) d where d.value = 'false' order by d.key collate "C") as unheard
 from rdq.source s
-where (select rdq._queue_patterns('viewer')) is null
-  or s.queue like any ((select rdq._queue_patterns('viewer'))::text[]);
+where (s.queue like any ((select rdq._queue_patterns('viewer'))::text[])) is not false;
 
 comment on view rdq.sources is
 'The queues that an intake fills with the dead letters of a broker. Each has the settings of `rdq.source_seen`. `alive` is true if

@@ -184,9 +184,8 @@ left join lateral (
   limit 1
 ) last_failure on true
 cross join lateral (select coalesce(due.life, lease.life, dead.life, last_attempt.life) as life) latest
--- Only the queues that the caller may see; null permits all. As subqueries, the calls are not repeated for each row.
-where (select rdq._queue_patterns('viewer')) is null
-  or task.queue like any ((select rdq._queue_patterns('viewer'))::text[]);
+-- Only the queues that the caller may see; null permits all. As a subquery, the call is not repeated for each row.
+where (task.queue like any ((select rdq._queue_patterns('viewer'))::text[])) is not false;
 
 comment on view rdq.tasks is
 'One row for each task: what was submitted, its status, and its last failure. `attempt_count` says how much of the

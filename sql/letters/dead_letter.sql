@@ -39,9 +39,14 @@ declare
 begin
   perform rdq._check_count('max_rows', max_rows);
   return query
-  select l.*
+  -- The columns of the view rdq._dead_letter, which would look each letter up again.
+  select
+    d.task_id, d.queue, d.handler, d.dead_at, d.reason, d.error_class, d.error_type,
+    rdq._shown_message(d.message, d.queue, (select rdq._whole_in())), d.fingerprint, d.code_version,
+    (select count(*) from rdq.attempt a where a.task_id = d.task_id), d.life, t.created_at,
+    rdq._page(d.dead_at, d.task_id), d.redrive_id, t.lane
   from rdq._newest_dead(visible, rdq._queue_patterns('viewer'), max_rows, last_row.at, last_row.task_id) with ordinality d
-  cross join lateral (select l.* from rdq._dead_letter l where l.task_id = d.task_id limit 1) l
+  cross join lateral (select t.created_at, t.lane from rdq.task t where t.id = d.task_id limit 1) t
   order by d.ordinality;
   get diagnostics listed = row_count;
   perform rdq._say_if_cut(listed, max_rows);

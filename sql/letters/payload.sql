@@ -13,24 +13,27 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-  queue constant text := (select t.queue from rdq.task t where t.id = task_id);
+  queue text;
+  content bytea;
+  stored_type text;
 begin
   if max_bytes < 0 then
     raise sqlstate 'RD002' using
       message = format('max_bytes is %s', max_bytes),
       hint = 'Give 0 or more, or null for the whole payload.';
   end if;
-  perform rdq._require_for_task('inspector', queue, task_id);
   -- Read rdq.task directly, because _task() would detoast a long payload. octet_length() reads none of it, and substr()
-  -- only its beginning.
-  return query
-  select
-    substr(s.content, 1, least(max_bytes, octet_length(s.content))), rdq._content_type(t.content_type), octet_length(s.content),
-    coalesce(octet_length(s.content) > max_bytes, false), r.content is not null
-  from rdq.task t
-  cross join lateral rdq._redacted(t.payload, rdq._hidden_paths(t.queue)) r (content)
-  cross join lateral (select coalesce(r.content, t.payload)) s (content)
-  where t.id = task_id;
+  -- only its beginning. The steps below are no query, because a plan for these values would detoast it too.
+  select t.queue, t.payload, t.content_type into queue, content, stored_type from rdq.task t where t.id = task_id;
+  perform rdq._require_for_task('inspector', queue, task_id);
+  payload := rdq._redacted(content, rdq._hidden_paths(queue));
+  redacted := payload is not null;
+  content := coalesce(payload, content);
+  size_bytes := octet_length(content);
+  truncated := coalesce(size_bytes > max_bytes, false);
+  payload := substr(content, 1, least(max_bytes, size_bytes));
+  content_type := rdq._content_type(stored_type);
+  return next;
 end
 $$;
 
@@ -172,13 +175,18 @@ $$;
 create or replace function rdq._hidden_paths(queue text) returns text[]
 language plpgsql stable
 as $$
+declare
+  -- If the queue has been dropped, hide everything ('$'): the audit still has the payloads of tasks that were moved out
+  -- of it, but its setting redact is gone.
+  paths constant text[] := coalesce(
+    (select q.redact from rdq.queue q where q.queue = _hidden_paths.queue collate "C"), '{$}'
+  );
 begin
-  if rdq._permitted(queue, rdq._queue_patterns('admin')) then
-    return '{}';
-  end if;
-  -- If the queue has been dropped, hide everything ('$'): the audit still has the payloads of tasks that were moved out of
-  -- it, but its setting redact is gone.
-  return coalesce((select q.redact from rdq.queue q where q.queue = _hidden_paths.queue collate "C"), '{$}');
+  return case
+    when paths = '{}' then paths
+    when rdq._permitted(queue, rdq._queue_patterns('admin')) then '{}'
+    else paths
+  end;
 end
 $$;
 

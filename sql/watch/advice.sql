@@ -27,8 +27,9 @@ declare
   -- tried.
   most_patterns constant integer := 5;
   most_doubted constant integer := 50;
-  -- So many letters are checked for a deadline that has passed.
-  most_timed constant integer := 20;
+  -- So many letters are checked for a deadline that has passed. Each costs seven pages, for every cause of a list, and
+  -- the preview of the redrive counts them all.
+  most_timed constant integer := 3;
   -- The advice says when an outage began only if that was at least this long ago.
   notable_span constant interval := '10 minutes';
   settings rdq.queue;

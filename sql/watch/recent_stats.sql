@@ -207,7 +207,7 @@ begin
   return query
   select
     q.queue, d.failed, d.cancelled, moment - d.oldest_failed_at, moment - l.claimed_at,
-    (select count(*) from rdq._long_attempts(q) a where a.is_hung)
+    (select count(*) from rdq._long_attempts(q) a where l.claimed_at is not null and a.is_hung)
   from rdq.queue q
   left join jsonb_array_elements(stored.counts) s (counts) on s.counts ->> 'queue' = q.queue
   -- Use the stored count, unless there is none or an earlier release has stored it without these keys.

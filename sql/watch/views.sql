@@ -20,8 +20,7 @@ left join lateral (
   from rdq.event_target s
   where s.queue = q.queue and s.target is not null
 ) e (targets) on true
-where (select rdq._queue_patterns('viewer')) is null
-  or q.queue like any ((select rdq._queue_patterns('viewer'))::text[]);
+where (q.queue like any ((select rdq._queue_patterns('viewer'))::text[])) is not false;
 
 comment on view rdq.queues is
 'The queues and their settings. A null `ladder`, `handler_timeout` or `give_up_after` means none; a null
@@ -175,8 +174,7 @@ cross join lateral (
   from rdq.lease l
   where l.queue = q.queue
 ) l
-where (select rdq._queue_patterns('viewer')) is null
-  or q.queue like any ((select rdq._queue_patterns('viewer'))::text[]);
+where (q.queue like any ((select rdq._queue_patterns('viewer'))::text[])) is not false;
 
 comment on view rdq.queue_stats is
 'For each queue, how many tasks are due, scheduled, in flight and dead. `oldest_due_age` is the age of the oldest due

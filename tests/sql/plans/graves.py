@@ -40,8 +40,9 @@ insert into rdq.task
 select rdq.uuid_v7(), 'ready', 'h', null, 'payload', 'text/plain', '{}', null, null, null, now()
 from generate_series(1, 100);
 
-insert into rdq.due
-select t.id, t.queue, t.created_at, 0, null from rdq.task t where t.queue = 'ready';
+-- As a submit writes them.
+insert into rdq.due (task_id, queue, due_at, life, has_history)
+select t.id, t.queue, t.created_at, 0, false from rdq.task t where t.queue = 'ready';
 """
 # Stored out of line, where a look that reads them is seen.
 _STACKS = """

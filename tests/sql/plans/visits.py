@@ -14,8 +14,6 @@ from tests.support.servers import Api, Site
 from tests.support.waiting import FULL, wait_until
 
 FIRST_BYTE_SECONDS = 0.1
-FOR_PAYLOADS = 700
-"""A list shows the beginnings of 50 payloads, which are stored out of line here."""
 BUFFERS = {
     # Both count the dead letters in the index of causes, and fold their 500 fingerprints.
     "/": 12_000,
@@ -27,7 +25,7 @@ BUFFERS = {
     # Bounded samples: 42,000 for what the tasks have in common, 14,000 for how the cause stands.
     "/causes/{fingerprint}": 77_000,
     "/causes/{fingerprint}?until=1h": 79_500,
-    "/dead-letters": 1_500 + FOR_PAYLOADS,
+    "/dead-letters": 1_500,
     "/dead-letters?until=10d&handler=rare": 3_000,
     # From here to the previews, the cost is that of the 2,000 dead letters that are chosen.
     "/dead-letters/newest?fingerprint={fingerprint}": 30_000,
@@ -54,7 +52,7 @@ BUFFERS = {
     "/search?term=payload": 6_000,
     "/search?term={task_id}": 6_000,
     "/queues": 335,
-    "/queues/{queue}?status=DEAD": 3_500 + FOR_PAYLOADS,
+    "/queues/{queue}?status=DEAD": 3_500,
     # The share of each lane needs a count of all, from the index of causes.
     "/lanes": 1_500,
     "/runners": 100,

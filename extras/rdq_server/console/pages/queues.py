@@ -43,7 +43,7 @@ async def queues(page: Page) -> View:
 async def queue(page: Page) -> View:
     """Show the settings of a queue, and a page of its tasks."""
     settings, status = await _queue(page), page.get("status") or "PENDING"
-    name = settings["queue"]
+    name, is_live = settings["queue"], status in ("PENDING", "IN_FLIGHT")
 
     async def read() -> Row:
         worst = await unless_slow(page.counted(queries.lanes(name, False, MOST_TROUBLED)))
@@ -51,7 +51,7 @@ async def queue(page: Page) -> View:
         # The figures stand above the tasks, so they are read together, and never kept.
         counts, rows, runners = await page.read(
             queries.queue_overview(name),
-            queries.tasks(name, status, ROWS + 1, page.get("after")),
+            queries.tasks(name, status, ROWS + 1, page.get("after"), with_limits=is_live),
             queries.RUNNERS,
         )
         since = settings["paused_at"]

@@ -56,6 +56,10 @@ async def show(page: Page) -> View:
     envelope = decoded(brief["envelope"])
     rows = await _folded(page, task_id, attempts)
     run_at = datetime.fromisoformat(envelope["run_at"]) if envelope.get("run_at") else page.now
+    # Of a dead letter, rdq.why has told already.
+    may_have_checkpoint = task["status"] != "DEAD" or any(
+        "has_checkpoint" in reason["detail"] for reason in why
+    )
     return View(
         "task.html",
         task["handler"],
@@ -75,7 +79,7 @@ async def show(page: Page) -> View:
         reasons=why,
         is_recovering=any("recover_until" in reason["detail"] for reason in why),
         payload=await _payload(page, task_id) if page.may("inspector", task["queue"]) else None,
-        checkpoint=await checkpoint(page, task),
+        checkpoint=await checkpoint(page, task) if may_have_checkpoint else None,
         edit=await changes.edit(page, task),
     )
 
