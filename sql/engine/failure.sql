@@ -12,6 +12,10 @@ as $$
 declare
   moment constant timestamptz := clock_timestamp();
   stored rdq._failure[] := array_fill(null::rdq._failure, array[cardinality(numbers)]);
+  -- Not in the query below: a loop's query gets a flat copy of an array, in which each subscript walks from the start.
+  kinds constant text[] collate "C" := array(
+    select coalesce(rdq._apart_from_message(failures[g.number]), g.number::text) from unnest(numbers) g (number)
+  );
   given record;
   own jsonb;
   failed_at timestamptz;
@@ -33,8 +37,8 @@ begin
       select
         g.queue collate "C", min(g.number) as number, failures[min(g.number)] as failure,
         array_agg(g.number) as numbers, array_agg(g.place) as places
-      from unnest(queues, numbers) with ordinality g (queue, number, place)
-      group by 1, coalesce(rdq._apart_from_message(failures[g.number]), g.number::text) collate "C"
+      from unnest(queues, numbers, kinds) with ordinality g (queue, number, kind, place)
+      group by 1, g.kind
     ) g
     cross join lateral (select f.* from rdq._read_failure(g.failure, g.queue) f offset 0) f
     cross join lateral (select rdq._padded_template(f.stack, f.message) offset 0) m (stack)
