@@ -52,12 +52,18 @@ _NO_ROUTE: Final = (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EADDRNOTAVAIL, 
 _SIGNS_OF_A_REQUEST: Final = (ConnectionError, TimeoutError, BaseExceptionGroup, EOFError)
 
 
+def may_be_in(error: BaseException) -> bool:
+    """Tell quickly whether `links` or `is_rejected_certificate` can find anything."""
+    is_of_network = hasattr(error, "errno") or _is_of_libpq(error) or _is_connect_timeout(error)
+    return is_of_network or bool(_wrapped(error))
+
+
 def links(error: BaseException) -> list[BaseException]:
     """Return an exception and all that it wraps if no connection was made, otherwise nothing.
 
     :raises RecursionError: the exception wraps itself.
     """
-    if not _Walk().is_unsent(error):
+    if not (may_be_in(error) and _Walk().is_unsent(error)):
         return []
     found: dict[int, BaseException] = {}
     todo = [error]
@@ -180,10 +186,14 @@ def _is_failed_connect(error: BaseException) -> bool:
         return bool(_OF_LIBPQ.search(str(error)))
     return (
         issubclass(kind, (ConnectionRefusedError, socket.gaierror))
-        or f"{kind.__module__}.{kind.__name__}" in _CONNECT_TIMEOUTS
+        or _is_connect_timeout(error)
         or (kind is OSError and bool(_OF_ASYNCIO.match(str(error))))
         or (_is_out_of_reach(error) and _comes_from_connector(error))
     )
+
+
+def _is_connect_timeout(error: BaseException) -> bool:
+    return f"{type(error).__module__}.{type(error).__name__}" in _CONNECT_TIMEOUTS
 
 
 def _is_out_of_reach(error: BaseException) -> bool:

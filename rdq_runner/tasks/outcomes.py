@@ -368,11 +368,12 @@ def describe(
         _or(None, tracebacks.stack, error),
         error_class=_or(None, classify, error, errors),
     )
-    if failure.error_class is None:
-        failure.chains = _or(None, _chains, error, errors)
-        if not failure.is_unsent and _or(False, raised.may_be_in, error):
-            failure.raised = raised_by(error, errors, statuses)
-    failure.hints = _or(None, _hints, error)
+    if _or(True, _may_tell_more, error):
+        failure.hints = _or(None, _hints, error)
+        if failure.error_class is None:
+            failure.chains = _or(None, _chains, error, errors)
+            if not failure.is_unsent and _or(False, raised.may_be_in, error):
+                failure.raised = raised_by(error, errors, statuses)
     if issubclass(type(error), (HandlerError, BaseExceptionGroup)):
         own = [cast(HandlerError, e) for e in leaves(error) if issubclass(type(e), HandlerError)]
         asked = [*_each(_wait, own)]
@@ -381,6 +382,14 @@ def describe(
         failure.hold_lane = any(holds_lane for _, holds_lane in asked)
         failure.cause = next(_each(_cause, own), None)
     return failure
+
+
+def _may_tell_more(error: BaseException) -> bool:
+    """Tell quickly whether a failure can have ``hints``, ``chains`` or ``raised``."""
+    # That of `raised` is also true of a cause, a group and a hint.
+    return (
+        error.__context__ is not None or raised.may_be_in(error) or connect_errors.may_be_in(error)
+    )
 
 
 def raised_by(
@@ -406,31 +415,30 @@ def raised_by(
 
 
 def _chains(error: BaseException, errors: Classes) -> Json:
-    """Return the key ``chains`` of a failure, or None if its type says all."""
+    """Return the key ``chains`` of a failure that has no class, or None if its type says all."""
     members = leaves(error)
-    if members[0] is error and error.__cause__ is None and not _is_unsent(error):
-        return None
+    if members[0] is error:
+        facts = _facts(error, error)
+        return [facts] if len(facts) > 1 else None
     chains = (chain(error, member, errors) for member in members)
     return [*{repr(links): links for links in chains}.values()]
 
 
 def chain(error: BaseException, member: BaseException, errors: Classes) -> list[Json]:
     """Return the facts for the class of an exception, or of one member if it is a group."""
-    if known := classify(member, errors):
-        return [{"class": known}]
+    known = classify(member, errors)
+    return [{"class": known}] if known else _facts(error, member)
+
+
+def _facts(error: BaseException, member: BaseException) -> list[Json]:
+    """Return the types of a member that has no class and of its causes, and if it is unsent."""
     links = [error] if member is error else [error, member]
     while (cause := links[-1].__cause__) is not None and len(links) < _MOST_CAUSES:
         links.append(cause)
     types: list[Json] = [{"type": type_name(type(link))} for link in links]
     if _or(None, connect_errors.links, member):
         return [*types, BEFORE_RULES, UNSENT]
-    return [*types, UNSENT] if _is_unsent(member) else types
-
-
-def _is_unsent(error: BaseException) -> bool:
-    if _or(None, connect_errors.links, error):
-        return True
-    return _or(False, connect_errors.is_rejected_certificate, error)
+    return [*types, UNSENT] if _or(False, connect_errors.is_rejected_certificate, member) else types
 
 
 def _hints(error: BaseException) -> Json:
@@ -439,9 +447,6 @@ def _hints(error: BaseException) -> Json:
     An exception that was only being handled counts too: without it, this one would not have come.
     One of rdq's own says all, so nothing behind it counts.
     """
-    is_alone = error.__cause__ is None and error.__context__ is None and leaves(error)[0] is error
-    if is_alone and not hints.may_be_in(error):
-        return None
     found: list[Json] = []
     related = [error]
     for each in related:

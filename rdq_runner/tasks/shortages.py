@@ -90,5 +90,5 @@ def _find_shortage(error: BaseException, known: _Known) -> str | None:
     # Many libraries raise their own error while they handle the system's, without "from". An error
     # that has a class of its own is different: it may come from something else that the handler
     # tried after the shortage.
-    context = error.__context__
-    return _shortage(context, known) if context is not None and _class_of(error) is None else None
+    found = _shortage(error.__context__, known)
+    return found if found and _class_of(error) is None else None
