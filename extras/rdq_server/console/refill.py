@@ -59,7 +59,10 @@ class Form:
         """Return it, unless the page no longer has it."""
         elements = _elements(html)
         for form in elements:
-            if form.tag == "form" and form.attributes.get("method", "get") == sent.method.lower():
+            # A link can ask for a search too, although its form is a POST.
+            is_search = form.attributes.get("role") == "search"
+            method = form.attributes.get("method", "get").upper()
+            if form.tag == "form" and (is_search or method == sent.method):
                 buttons = (child.attributes.get("formaction") for child in form.children)
                 for action in filter(None, (form.attributes.get("action"), *buttons)):
                     if sent.action in (action, action.partition("?")[0]):

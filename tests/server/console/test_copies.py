@@ -277,7 +277,8 @@ def test_on_a_standby_every_page_works_and_none_has_a_button(
                 assert "This console is read-only" in words(page)
             else:
                 content = page.raise_for_status().text.partition("<main")[2]
-                assert not re.search(r'class="problem"|method="post"|/new|/edit', content), page.url
+                buttons = r'method="post" action="(?!/search")|/new|/edit'
+                assert not re.search(f'class="problem"|{buttons}', content), page.url
         refused = desk.client.post(f"/queues/{desk.incident.queue}/pause", data={"reason": "x"})
         assert "The database is read-only" in words(refused)
         assert "upkeep fails" not in api.log

@@ -91,7 +91,9 @@ def test_a_viewer_gets_no_payload_and_no_button(console: Api, site: Site, tour: 
 
 
 def _main(page: httpx.Response) -> str:
-    return page.text.partition("<main")[2]
+    """Return a page's own part, without the form of the search, which changes nothing."""
+    main = page.text.partition("<main")[2].partition("</main>")[0]
+    return main.replace('role="search" method="post"', "")
 
 
 def test_links_work_under_a_prefix_on_a_read_only_server(site: Site, tour: list[str]) -> None:

@@ -83,7 +83,7 @@ def test_a_page_offers_the_controls_that_sql_names(console: Api) -> None:
         assert set(some) <= set(offered) == set(controls)
 
     check("pause", "revert")
-    assert 'method="post"' not in visitor(console, "viewer").get(path).text.partition("<main")[2]
+    assert 'action="/runs' not in visitor(console, "viewer").get(path).text
     incident.halt()
     check("resume")
     [(reason,)] = incident.runs("state_reason")
