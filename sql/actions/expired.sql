@@ -24,6 +24,25 @@ begin
 end
 $$;
 
+-- Tells whether one of the first letters that a run selects has expired.
+create or replace function rdq._begins_with_expired(run rdq.run) returns boolean
+language plpgsql stable
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+declare
+  criteria constant jsonb := rdq._criteria(run);
+  most_read constant integer := 20;
+begin
+  return exists (
+    select from rdq._expired_among(
+      array(select d.task_id from rdq._letters_of(run, criteria, null) d limit most_read), run.began_at
+    )
+  );
+end
+$$;
+
 -- Returns the letters that a run would select if their deadlines had not passed when it began. blocked is the id of the
 -- strict lane that waits for one.
 create or replace function rdq._expired_letters(run rdq.run) returns table (task_id uuid, queue text, blocked uuid)

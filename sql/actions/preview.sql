@@ -14,9 +14,13 @@ as $$
 declare
   given constant jsonb := rdq._read_options(verb, options);
   listed constant uuid[] := rdq._read_ids(task_ids);
-  run constant rdq.run := rdq._with_edits(rdq._requested(verb, filter, given, listed), listed, patches, payloads);
+  run rdq.run := rdq._with_edits(rdq._requested(verb, filter, given, listed), listed, patches, payloads);
 begin
   perform rdq._check_no_null(filter);
+  -- Where letters expire, the first few usually show it. Otherwise _preview_run() finds out, and begins again.
+  if rdq._leaves_expired(run) and rdq._begins_with_expired(run) then
+    run := rdq._without_expired(run);
+  end if;
   return query select p.*, run.began_at from rdq._preview_run(run, given, listed, coalesce(patches, payloads)) p;
 end
 $$;

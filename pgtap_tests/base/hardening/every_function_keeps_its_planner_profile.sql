@@ -67,7 +67,7 @@ from (
       _broker_warnings _cause_members _cause_names _causes _check_editable _check_fit _check_in_order _choose
       _count_groups _dead_letter_groups _doctor_tickets _edit_warnings _erase _letters_to_cancel
       _live _newest_dead _preview _preview_run _rivals _rows_written _sampled_groups _setting_names _task_warnings
-      _check_checkpoints _expired_letters
+      _begins_with_expired _check_checkpoints _expired_letters
     '),
     ('join', '
       hand_back snooze_many _admit _apply_reports _fail_trips _standing_out _store_letters
