@@ -19,4 +19,4 @@ $$;
 
 comment on function rdq.revision() is
 'Returns the revision of this schema, which rises with every change of it. A client works with the revision that it was
-released with, and with every higher one. Schemas before rdq 0.3.0 lack this function.';
+released with, and with that of the next release. Schemas before rdq 0.3.0 lack this function.';
