@@ -109,7 +109,7 @@ declare
   is_narrowed constant boolean := visible - '{queue,cause,fingerprint,fingerprints}'::text[] <> '{}';
   last_row constant text[] collate "C" := string_to_array(after collate "C", ' ');
   whole_in constant jsonb := rdq._whole_in();
-  can_narrow constant boolean := max_rows is not null and cardinality(queues) > 1;
+  can_narrow constant boolean := max_rows is not null and not visible ? 'cause';
   -- A guess at how many rows of a page a large queue has. It changes only the time.
   causes_a_queue constant integer := 4;
 begin
@@ -120,33 +120,32 @@ begin
   end if;
   for queue, cause, handler, error_type, message, failing, dead, lanes, exact, fingerprints, top_lanes, held,
     code_versions, first_failed_at, last_failed_at, growing, page in
-  -- The dead letters by queue, fingerprint and lane. If in_index, they are counted in dead_by_cause and their lanes in
-  -- dead_by_lane_cause; otherwise both in one pass over the table.
+  -- The dead letters by queue and fingerprint. If in_index, they are counted in dead_by_cause, and their lanes later,
+  -- for the page alone; otherwise both in one pass over the table.
   with letters as materialized (
     select
       d.queue, d.fingerprint, d.lane_id, d.reason, d.code_version, d.handler, d.error_type,
-      case when in_index then 0 else count(*) end as dead, count(*) as in_lane,
-      min(case when not in_index then d.dead_at end) as first_at,
-      max(case when not in_index then d.dead_at end) as last_at
+      count(*) as dead, min(d.dead_at) as first_at, max(d.dead_at) as last_at
     from rdq._dead_matching(of_dead, patterns) d
-    where not in_index or d.lane_id is not null
+    where not in_index
     group by d.lane_id, d.queue, d.fingerprint, d.code_version, d.handler, d.error_type, d.reason
     union all
-    select c.queue, c.fingerprint, null, c.reason, c.code_version, c.handler, c.error_type, c.size, 0, null, null
+    select c.queue, c.fingerprint, null, c.reason, c.code_version, c.handler, c.error_type, c.size, null, null
     from rdq._causes_counted(of_dead, patterns) c
     where in_index
   ),
-  -- To sample and to fold a queue are slow, so each is done only where a cause on this page can come of it. No cause
+  -- To sample and to fold are slow, so each is done only where a cause on this page can come of it. No cause
   -- spans two handlers or error types. So each such family has a cause with at_least the tasks of its largest
   -- fingerprint, and none with more than its own, at_most.
   tried as materialized (
-    select q.queue, case when can_narrow then rdq._most_retrying(q.queue) else 'infinity' end as tasks
+    select
+      q.queue,
+      case when can_narrow and cardinality(queues) > 1 then rdq._most_retrying(q.queue) else 'infinity' end as tasks
     from unnest(queues) q (queue)
   ),
   dead_print as materialized (
     select l.queue, l.fingerprint, l.handler, l.error_type, sum(l.dead)::double precision as tasks
     from letters l
-    where l.dead > 0
     group by 1, 2, 3, 4
   ),
   -- The queues with the most retries are sampled first, to learn how large a cause must be to get on the page.
@@ -216,9 +215,9 @@ begin
     where has_retrying and is_narrowed
   ),
   to_fold as materialized (
-    select p.queue
+    select p.queue, p.handler, p.error_type, array_agg(p.fingerprint) as prints
     from (
-      select p.queue, min(p.handler) as handler, min(p.error_type) as error_type, sum(p.tasks) as tasks
+      select p.queue, p.fingerprint, min(p.handler) as handler, min(p.error_type) as error_type, sum(p.tasks) as tasks
       from (
         table dead_print
         union all
@@ -229,16 +228,21 @@ begin
     group by p.queue, p.handler, p.error_type
     having ceil(sum(p.tasks)) >= (select b.tasks from bar b)
   ),
-  part (queue, fingerprint, lane_id, reason, code_version, failing, dead, in_lane, is_sample, held_by, first_at, last_at) as materialized (
+  candidate as materialized (
+    select f.queue, unnest(f.prints) as fingerprint from to_fold f
+  ),
+  part (queue, fingerprint, lane_id, reason, code_version, failing, dead, is_sample, held_by, first_at, last_at)
+  as materialized (
     select
       l.queue, l.fingerprint, l.lane_id, l.reason, l.code_version, 0::double precision, l.dead,
-      l.in_lane::double precision, false, null::text, l.first_at, l.last_at
+      false, null::text, l.first_at, l.last_at
     from letters l
-    where (l.queue in (select q.queue from to_fold q)) is true
+    where ((l.queue, l.fingerprint) in (table candidate)) is true
     union all
-    select r.queue, r.fingerprint, rdq._lane_id(r.queue, r.lane), null, null, r.weight, 0, r.weight, r.is_sample, r.held_by, null, null
+    select r.queue, r.fingerprint, rdq._lane_id(r.queue, r.lane), null, null, r.weight, 0,
+      r.is_sample, r.held_by, null, null
     from retrying r
-    where (r.queue in (select q.queue from to_fold q)) is true
+    where ((r.queue, r.fingerprint) in (table candidate)) is true
   ),
   -- Maps each fingerprint to its cause. If it is in both samples, the one of the whole queue decides (rank 1). If the
   -- filter names a cause that now has too few members to be folded, they are still shown as one row with that name.
@@ -248,19 +252,19 @@ begin
     ) collate "C" as cause, m.pattern
     from (
       select
-        t.queue,
+        t.queue, array_agg(t.family) filter (where t.rank = 0),
         array_agg(t.fingerprint) filter (where t.rank = 1), array_agg(t.task_id) filter (where t.rank = 1),
         array_agg(t.fingerprint) filter (where t.rank = 2), array_agg(t.task_id) filter (where t.rank = 2)
       from (
-        select 0 as rank, p.queue, null as fingerprint, null::uuid as task_id from part p
-        union all select 1, s.queue, s.fingerprint, s.task_id from sample s
-        union all select 2, r.queue, r.fingerprint, r.task_id from retrying r where is_narrowed
-      ) t
+        select 0, f.queue, null, null::uuid, rdq._family(f.handler, f.error_type) from to_fold f
+        union all select 1, s.queue, s.fingerprint, s.task_id, null from sample s
+        union all select 2, r.queue, r.fingerprint, r.task_id, null from retrying r where is_narrowed
+      ) t (rank, queue, fingerprint, task_id, family)
       group by t.queue
       having min(t.rank) = 0
-    ) q (queue, sampled_prints, sampled_ids, matching_prints, matching_ids)
+    ) q (queue, families, sampled_prints, sampled_ids, matching_prints, matching_ids)
     cross join lateral (
-      select 1 as rank, m.* from rdq._members(q.queue, q.sampled_prints, q.sampled_ids) m
+      select 1 as rank, m.* from rdq._members(q.queue, q.sampled_prints, q.sampled_ids, q.families) m
       union all
       select 2, m.* from rdq._fold_each(q.matching_prints, q.matching_ids) m where is_narrowed
     ) m
@@ -289,6 +293,11 @@ begin
   on_page as materialized (
     select n.* from named n where ((n.queue, n.cause) in (select s.queue, s.cause from shown s)) is true
   ),
+  -- The cause of each of their fingerprints, by fingerprint and queue. A join could become a loop over both sides.
+  page_print as materialized (
+    select jsonb_object_agg(n.key, n.cause)
+    from (select distinct n.fingerprint || n.queue, n.cause from on_page n) n (key, cause)
+  ),
   -- A row for each of their fingerprints. The one with the most dead letters gives the cause its message.
   print as (
     select p.queue, p.cause, p.fingerprint, p.dead, e.task_id, e.handler, e.error_type, e.message, e.first_at, e.last_at
@@ -302,11 +311,10 @@ begin
       p.fingerprint, array[p.queue], p.reasons, p.dead, of_dead - 'fingerprints' || jsonb_build_object('queue', p.queue), null, p.first_at, p.last_at
     ) e
     union all
-    select r.queue, n.cause, r.fingerprint, 0, r.task_id, r.handler, r.error_type, r.message,
-      r.first_failed_at, r.failed_at
+    select r.queue, ((table page_print) ->> (r.fingerprint || r.queue)) collate "C", r.fingerprint, 0, r.task_id,
+      r.handler, r.error_type, r.message, r.first_failed_at, r.failed_at
     from retrying r
-    join (select distinct n.queue, n.fingerprint, n.cause from on_page n) n
-      on (n.queue, n.fingerprint) = (r.queue, r.fingerprint)
+    where (table page_print) ? (r.fingerprint || r.queue)
   ),
   described as (
     select
@@ -316,10 +324,18 @@ begin
     from print p
     group by 1, 2
   ),
+  laned (queue, cause, lane_id, tasks) as (
+    select n.queue, n.cause, n.lane_id, n.failing + n.dead from on_page n where n.lane_id is not null
+    union all
+    select d.queue, ((table page_print) ->> (d.fingerprint || d.queue)) collate "C", d.lane_id, count(*)
+    from rdq._dead_matching(of_dead, patterns) d
+    where in_index and d.lane_id is not null and ((table page_print) ? (d.fingerprint || d.queue)) is true
+    group by d.lane_id, d.queue, d.fingerprint
+  ),
   in_lanes as (
     select l.queue, l.cause, count(*) as lanes, (array_agg(l.lane_id order by l.size desc, l.lane_id))[:5] as ids,
       (array_agg(l.size order by l.size desc))[:5] as sizes
-    from (select n.queue, n.cause, n.lane_id, round(sum(n.in_lane)) as size from on_page n where n.lane_id is not null group by 1, 2, 3) l
+    from (select n.queue, n.cause, n.lane_id, round(sum(n.tasks)) as size from laned n group by 1, 2, 3) l
     group by 1, 2
   )
   select
@@ -436,7 +452,8 @@ It counts in all your queues, whatever the conditions of the query. `rdq.causes(
 
 -- Returns the cause of each fingerprint in a queue, by folding them all together: up to 10,000 fingerprints of its dead
 -- letters, and the given ones, usually of its retrying tasks. task_ids has a task for each given fingerprint.
-create or replace function rdq._members(queue text, fingerprints text[], task_ids uuid[])
+-- families has results of _family(). Unless it is null, the dead letters of other families are not folded.
+create or replace function rdq._members(queue text, fingerprints text[], task_ids uuid[], families text[])
 returns table (fingerprint text, cause text, pattern text)
 language plpgsql stable
 set enable_seqscan = off
@@ -455,7 +472,10 @@ begin
     select d.*
     from hop h
     cross join lateral (
-      select d.queue, d.fingerprint, d.reason, d.task_id
+      select
+        d.queue, d.fingerprint, d.reason,
+        -- A fingerprint without a task is not folded, but keeps its place in the batches of _fold_each().
+        case when families is null or rdq._family(d.handler, d.error_type) = any (families) then d.task_id end
       from rdq.dead d
       where (d.queue, d.fingerprint, d.reason) > (h.queue, h.fingerprint, h.reason)
       order by d.queue, d.fingerprint, d.reason
@@ -468,6 +488,11 @@ begin
   return query select f.* from rdq._fold_each(known.prints || fingerprints, known.ids || task_ids) f;
 end
 $$;
+
+-- Returns one value for a handler and an error type. No cause spans two of these.
+create or replace function rdq._family(handler text, error_type text) returns text
+language sql stable
+return array[handler, error_type]::text collate "C";
 
 -- Does what _fold() does, but accepts repeated fingerprints, and more than 5,000, which it folds in batches.
 create or replace function rdq._fold_each(fingerprints text[], task_ids uuid[])
@@ -508,7 +533,7 @@ begin
   end if;
   select jsonb_object_agg(m.fingerprint, m.cause), count(distinct m.cause) < count(*) into names, has_folded
   from (select array_agg(r.fingerprint), array_agg(r.task_id) from rdq._retrying(jsonb_build_object('queue', queue)) r) r (prints, ids)
-  cross join lateral rdq._members(queue collate "C", r.prints, r.ids) m;
+  cross join lateral rdq._members(queue collate "C", r.prints, r.ids, families => null) m;
   if not (unsampled and has_folded) then
     return names;
   end if;

@@ -29,7 +29,8 @@ begin
       members := rdq._remnants(queue, name, others.prints, others.ids);
     elsif others.prints is not null then
       members := members || array(
-        select m.fingerprint from rdq._members(queue, others.prints, others.ids) m where m.cause = name and not names ? m.fingerprint
+        select m.fingerprint from rdq._members(queue, others.prints, others.ids, families => null) m
+        where m.cause = name and not names ? m.fingerprint
       );
     end if;
   end if;
@@ -102,7 +103,7 @@ declare
   single text[];
 begin
   select array_agg(m.fingerprint) filter (where m.cause = name), array_agg(m.fingerprint) filter (where m.pattern is null) into folded, single
-  from rdq._members(queue, fingerprints, task_ids) m;
+  from rdq._members(queue, fingerprints, task_ids, families => null) m;
   -- Test all unfolded fingerprints or none: with only some members, the caller would take a part of the cause for all
   -- of it.
   if folded is not null or cardinality(single) > 500 then

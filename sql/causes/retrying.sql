@@ -279,14 +279,16 @@ begin
   return query
   with failed as materialized (
     select
-      d.*, t.handler, a.error_type, dense_rank() over stratum as stratum,
+      d.*, t.handler, t.lane, a.error_type, dense_rank() over stratum as stratum,
       count(*) over (partition by d.queue, t.handler, a.error_type, d.lane_id) as size
     from (
       select d.*, bool_or(d.weight <> 1) over (partition by d.queue) as is_sample
       from rdq._sample_tickets(queues, filter ->> 'lane', 5000) d
     ) d
     cross join lateral rdq._causing_attempt(d.task_id, d.life) a
-    cross join lateral (select t.handler from rdq.task t where t.id = d.task_id limit 1) t
+    cross join lateral (
+      select t.handler, rdq._clip(t.lane, 1024) as lane from rdq.task t where t.id = d.task_id limit 1
+    ) t
     where rdq._matches(rdq._as_letter(d.task_id, d.queue, t.handler, d.life, d.lane_id, a), conditions, null)
     window stratum as (order by d.queue, t.handler, a.error_type, d.lane_id)
   ),
@@ -310,7 +312,7 @@ begin
   -- In an outage many tasks fail in the very same way, and one fingerprint does for all of them.
   alike as materialized (
     select
-      d.task_id, d.queue, d.handler, d.lane_id, d.life, d.due_at, d.weight / d.chance as weight,
+      d.task_id, d.queue, d.handler, d.lane, d.lane_id, d.life, d.due_at, d.weight / d.chance as weight,
       d.is_sample or d.is_thinned as is_sample, a::rdq.attempt as attempt, first_value(d.task_id) over same as model
     from drawn d
     cross join lateral rdq._causing_attempt(d.task_id, d.life) a
@@ -321,7 +323,7 @@ begin
   ),
   named as materialized (
     select
-      d.task_id, d.queue, d.handler, d.lane_id, d.life,
+      d.task_id, d.queue, d.handler, d.lane, d.lane_id, d.life,
       min(case when d.task_id = d.model then rdq._cause_of(d.handler, d.attempt, null) end)
         over (partition by d.model) as fingerprint,
       (d.attempt).error_class, coalesce((d.attempt).error_type, nullif((d.attempt).outcome, 'FAILED')) as error_type,
@@ -330,7 +332,7 @@ begin
     from alike d
   )
   select
-    n.task_id, n.queue, n.handler, (select rdq._clip(t.lane, 1024) from rdq.task t where t.id = n.task_id), n.fingerprint,
+    n.task_id, n.queue, n.handler, n.lane, n.fingerprint,
     n.error_class, n.error_type, n.message,
     case when n.attempt_no = 1 then n.finished_at else rdq._failing_since(n.task_id, n.life, n.is_release) end,
     n.finished_at, n.due_at, h.held_by, n.weight, n.is_sample

@@ -59,9 +59,15 @@ declare
   most constant integer := rdq._most_tickets_read();
   moments constant timestamptz[] := array['-infinity', statement_timestamp(), statement_timestamp() + interval '1 hour', 'infinity'];
   lanes uuid[] := case when only_lane is not null then array[only_lane] end;
-  percent real;
+  percent real := 100;
 begin
-  if rdq._count_tickets(queue, only_lane, most + 1) <= most then
+  if rdq._count_tickets(queue, only_lane, most + 1) > most then
+    -- Estimate from a 1 % sample which percentage gives about 10,000 tickets. No index has has_history, and TABLESAMPLE
+    -- passes over a million rows in a twentieth of the time that reading them takes.
+    select most / (count(*) + 1.0) into percent from rdq._some_tickets(queue, only_lane, 1);
+  end if;
+  -- If all are wanted, the indexes spare us the tickets of other queues.
+  if percent >= 100 then
     return query
     select d.task_id, d.lane_id, d.due_at, d.life, 1::double precision
     from rdq._tickets_of(queue, only_lane) d
@@ -69,9 +75,6 @@ begin
     return;
   end if;
 
-  -- Estimate from a 1 % sample which percentage gives about 10,000 tickets. No index has has_history, and TABLESAMPLE
-  -- passes over a million rows in a twentieth of the time that reading them takes.
-  select least(most / (count(*) + 1.0), 100) into percent from rdq._some_tickets(queue, only_lane, 1);
   -- TABLESAMPLE could miss a small lane, or a few retries beside a large backlog. So each small combination of a lane
   -- and a time span (due now, within an hour, later) is read whole from the indexes, with the weight 1.
   lanes := coalesce(lanes, null::uuid || rdq._lanes_with('waiting', queue, most => 100));
@@ -92,7 +95,7 @@ begin
       ) as tickets
       offset 0
     ) f
-    where percent < 100 and cardinality(f.tickets) between 1 and most / cardinality(lanes) / 2
+    where cardinality(f.tickets) between 1 and most / cardinality(lanes) / 2
   ),
   whole as materialized (
     select d.* from small s cross join unnest(s.tickets) d where d.has_history

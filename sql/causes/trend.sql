@@ -42,9 +42,8 @@ as $$
       case group_by collate "C" when 'queue' then c.queue when 'code_version' then c.code_version else c.fingerprint end as name,
       date_bin(bucket, c.last_at, s.since_at) as at, sum(c.deaths)::bigint as deaths,
       min(c.first_at) as first_at, max(c.last_at) as last_at,
-      bool_or(case
-        when rdq._is_growing(c.last_at) and c.reason <> 'CANCELLED' then rdq._is_growing(rdq._last_still_dead(c.queue, c.fingerprint))
-      end) is true as growing,
+      array_agg(array[c.queue, c.fingerprint]) filter (where rdq._is_growing(c.last_at) and c.reason <> 'CANCELLED')
+        as recent,
       min(c.handler) filter (where group_by collate "C" = 'fingerprint') as handler,
       min(c.error_type) filter (where group_by collate "C" = 'fingerprint') as error_type
     from span s
@@ -54,7 +53,12 @@ as $$
   line as (
     select
       p.name, min(p.handler) as handler, min(p.error_type) as error_type, sum(p.deaths)::bigint as total,
-      min(p.first_at) as first_at, max(p.last_at) as last_at, bool_or(p.growing) as growing,
+      min(p.first_at) as first_at, max(p.last_at) as last_at,
+      -- One recent cause that still has a new letter is enough, so the others are not looked up.
+      bool_or(exists (
+        select from generate_subscripts(p.recent, 1) r (place)
+        where rdq._is_growing(rdq._last_still_dead(p.recent[r.place][1], p.recent[r.place][2]))
+      )) as growing,
       array_agg(p.at) as times, array_agg(p.deaths) as deaths, count(*) over () > max_rows as cut
     from point p
     group by p.name
