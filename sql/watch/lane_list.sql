@@ -2,6 +2,8 @@
 --
 -- No counter says how many tasks a lane has, since every submit and claim would have to write it. So one pass reads a
 -- few index entries of each lane, to rank it. Only the lanes that are returned get a name, a status and a health.
+-- The lanes that a dead letter or a breaker has stopped come first, and have indexes of their own. If they fill the
+-- list, no other is read.
 
 create or replace function rdq.lane_list(
   only_queue text default null, blocked boolean default false, max_rows bigint default 100
@@ -22,6 +24,7 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   troubles constant text[] := '{dead_head, breaker, failing, paused, retry_after}';
+  last_stop constant integer := array_position(troubles, 'breaker');
   patterns constant text[] := rdq._queue_patterns('viewer');
 begin
   perform rdq._require_anywhere('viewer');
@@ -32,11 +35,13 @@ begin
   return query
   with worst as materialized (
     select r.queue, n.lane, r.rank, r.waiting, r.oldest_due_at
-    from (
+    from unnest(array[true, false]) pass (of_stopped)
+    cross join lateral (
       select q.queue, r.*, array_position(troubles, r.state) as rank
       from rdq.queue q
-      cross join lateral rdq._lane_ranks(q, blocked) r
+      cross join lateral rdq._lane_ranks(q, blocked, pass.of_stopped) r
       where q.queue = coalesce(only_queue collate "C", q.queue) and rdq._permitted(q.queue, patterns)
+        and ((r.state = any (troubles[:last_stop])) is true) = pass.of_stopped
       order by rank, r.waiting desc, r.oldest_due_at, q.queue, r.lane_id
       offset 0
     ) r
@@ -59,9 +64,9 @@ lanes in which most tasks wait. With `blocked`, it returns only lanes that can s
 
 Errors: RD002, RD007.';
 
--- Returns what lane_list() ranks each lane of a queue by. lane is as in _lanes_in_use(). state is that of lane_health()
--- if it is a trouble.
-create or replace function rdq._lane_ranks(settings rdq.queue, only_blocked boolean)
+-- Returns what lane_list() ranks each lane of a queue by. lane and only_stopped are as in _lanes_in_use(). state
+-- is that of lane_health() if it is a trouble.
+create or replace function rdq._lane_ranks(settings rdq.queue, only_blocked boolean, only_stopped boolean)
 returns table (lane_id uuid, lane text, state text, waiting bigint, oldest_due_at timestamptz)
 language plpgsql stable
 -- Runs with the planner settings of lane_list().
@@ -79,7 +84,7 @@ begin
       is_failing => rdq._is_failing(settings.queue, a.attempts, a.failed)
     ),
     w.waiting, w.oldest_due_at
-  from rdq._lanes_in_use(settings) l
+  from rdq._lanes_in_use(settings, only_stopped) l
   left join lateral rdq._gate_of(l.lane_id) g on true
   cross join lateral (select case when has_floors then rdq._floor(l.lane_id) end offset 0) f (floor)
   cross join lateral rdq._block_of(settings, l.lane_id, g.gate, f.floor, moment) b

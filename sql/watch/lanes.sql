@@ -199,14 +199,16 @@ begin
   end if;
   return query
   select n.lane
-  from rdq._lanes_in_use(rdq._queue(queue)) l
+  from rdq._lanes_in_use(rdq._queue(queue), only_stopped => false) l
   cross join lateral (select coalesce(l.lane, rdq._lane_name(l.lane_id)) offset 0) n (lane)
   where n.lane is not null;
 end
 $$;
 
 -- Returns the lanes of a queue that are in use or need attention. lane is null where only _lane_name() knows it.
-create or replace function rdq._lanes_in_use(settings rdq.queue) returns table (lane_id uuid, lane text)
+-- With only_stopped, it returns just those that a dead letter or a breaker may have stopped, and visits no other.
+create or replace function rdq._lanes_in_use(settings rdq.queue, only_stopped boolean)
+returns table (lane_id uuid, lane text)
 language plpgsql stable
 -- Runs with the planner settings of its callers.
 as $$
@@ -214,14 +216,18 @@ begin
   return query
   select l.lane_id, max(l.lane)
   from (
-    select o.lane_id, o.lane from rdq.lane o where o.queue = settings.queue
-    union all
     select g.lane_id, g.lane from rdq.gate g
     where g.queue = settings.queue and g.open_until is not null and g.lane is not null
-    union all select unnest(rdq._pending_lanes(settings.queue, most => null)), null
-    union all select l.lane_id, null from rdq.lease l where l.queue = settings.queue and l.lane_id is not null
     union all select unnest(rdq._lanes_with('blocking', settings.queue)), null where rdq._waits_for_dead(settings)
-    union all select unnest(rdq._dying_lanes(settings)), null
+    union all
+    select o.*
+    from (
+      select o.lane_id, o.lane from rdq.lane o where o.queue = settings.queue
+      union all select unnest(rdq._pending_lanes(settings.queue, most => null)), null
+      union all select l.lane_id, null from rdq.lease l where l.queue = settings.queue and l.lane_id is not null
+      union all select unnest(rdq._dying_lanes(settings)), null
+    ) o
+    where not only_stopped
   ) l
   group by l.lane_id;
 end
