@@ -22,16 +22,18 @@ begin
   filter := rdq._visible_filter(filter);
   return query
   with chosen as materialized (
-    select q.queue, r.*, s.*
+    select
+      q.queue, r.*, s.*,
+      (select c from rdq.recovery_cause c where c.queue = q.queue and c.fingerprint = r.fingerprint) as stop
     from rdq.recovery_queue q
     cross join lateral rdq._recover_setting(q.queue) s
     cross join lateral (
-      select i.fingerprint, i, (select c from rdq.recovery_cause c where c.queue = q.queue and c.fingerprint = i.fingerprint) as stop
+      select i.fingerprint, i
       from rdq.incident_record i
       where i.queue = q.queue and i.state is not null and (filter ->> 'lane' is null or i.lane = filter ->> 'lane')
         and i.handler = coalesce(filter ->> 'handler', i.handler)
       union all
-      select c.fingerprint, null, c from rdq.recovery_cause c
+      select c.fingerprint, null from rdq.recovery_cause c
       where c.queue = q.queue and c.stopped_at is not null
         and not exists (select from rdq.incident_record i where i.fingerprint = c.fingerprint and i.queue = c.queue and i.state is not null)
     ) r

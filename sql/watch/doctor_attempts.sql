@@ -110,33 +110,42 @@ set plan_cache_mode = force_generic_plan
 as $$
 begin
   return query
-  with attempt as materialized (
-    select q.queue, a.*
-    from rdq.queue q
-    cross join lateral rdq._long_attempts_of(q.queue, long_attempts) a
-    where a.is_hung
-      or rdq._quiet_since(a.task_id, statement_timestamp() - a.age) < statement_timestamp() - interval '1 hour'
-  ),
-  running as materialized (
-    select q.queue, l.runner, count(*) as attempts
-    from rdq.queue q
-    cross join lateral (select l.runner from rdq._renewed_leases(q.queue) l limit 1001) l
-    where rdq._permitted(q.queue, patterns)
-    group by 1, 2
+  -- Each queue passes over all of these, so there is one row for a queue and a runner, with its worst long attempt.
+  with held as materialized (
+    select distinct on (a.queue, a.runner)
+      a.*, count(a.task_id) over pair as long, count(*) filter (where a.task_id is null) over pair as running
+    from (
+      select q.queue, a.runner, a.is_hung, a.age, a.task_id, a.handler
+      from rdq.queue q
+      cross join lateral rdq._long_attempts_of(q.queue, long_attempts) a
+      where a.is_hung
+        or rdq._quiet_since(a.task_id, statement_timestamp() - a.age) < statement_timestamp() - interval '1 hour'
+      union all
+      select q.queue, l.runner, null, null, null, null
+      from rdq.queue q
+      cross join lateral (select l.runner from rdq._renewed_leases(q.queue) l limit 1001) l
+      where rdq._permitted(q.queue, patterns)
+    ) a
+    window pair as (partition by a.queue, a.runner)
+    order by a.queue, a.runner, a.is_hung desc nulls last, a.age desc, a.task_id
   )
-  select w.queue, a.long, r.attempts::bigint, a.is_hung, a.task_id, a.handler, a.queue::text
+  select w.queue, a.all_long::bigint, a.all_running::bigint, a.is_hung, a.task_id, a.handler, a.queue::text
   from (select unnest(queues) collate "C") w (queue)
   -- Consider all queues of this queue's runners: a runner shares its slots, so what hangs in one queue holds up the
   -- others.
-  cross join lateral (select array(select r.runner from rdq._shown_runner r where r.alive and (r.queues is null or w.queue = any (r.queues))) offset 0) s (runners)
   cross join lateral (
-    select a.*, count(*) over () as long
-    from attempt a
+    select array(
+      select r.runner from rdq._shown_runner r where r.alive and (r.queues is null or w.queue = any (r.queues))
+    )
+    offset 0
+  ) s (runners)
+  cross join lateral (
+    select a.*, sum(a.long) over () as all_long, sum(a.running) over () as all_running
+    from held a
     where a.queue = w.queue or a.runner = any (s.runners)
-    order by a.is_hung desc, a.age desc, a.task_id
+    order by a.is_hung desc nulls last, a.age desc, a.task_id
     limit 1
   ) a
-  cross join lateral (select sum(r.attempts) as attempts from running r where r.queue = w.queue or r.runner = any (s.runners)) r
-  where 2 * a.long >= r.attempts;
+  where a.all_long > 0 and 2 * a.all_long >= a.all_running;
 end
 $$;

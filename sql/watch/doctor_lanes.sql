@@ -170,21 +170,31 @@ language sql stable
 as $$
   -- Reads the 50 oldest turns. While nobody claims, empty and blocked lanes keep their turns, so each lane is checked.
   -- But a sweep's turn may stand for any lane, and so may the fiftieth, beyond which nothing is read. For those, the
-  -- queue's oldest task in a lane counts.
-  select min(greatest(t.at, d.due_at))
+  -- queue's oldest task in a lane counts. To check a lane is slow, so it ends at the first that nothing blocks.
+  select w.since
   from (
-    select t.lane_id, t.at, t.sweep_after is not null or row_number() over (order by t.at rows current row) = 50 as is_for_any
-    from rdq.turn t
-    where t.queue = settings.queue and t.at < statement_timestamp() - interval '1 minute'
-    order by t.at
-    limit 50
-  ) t
-  cross join lateral (
-    select o.laned_at from rdq._oldest(settings.queue) o where t.is_for_any
-    union all
-    select o.due_at from rdq._overdue_in_lane(t.lane_id) o where (rdq._lane_block(settings, t.lane_id)).blocked_by is null
-  ) d (due_at)
-  where d.due_at is not null
+    select greatest(t.at, d.due_at) as since, d.lane_id
+    from (
+      select
+        t.lane_id, t.at,
+        t.sweep_after is not null or row_number() over (order by t.at rows current row) = 50 as is_for_any
+      from rdq.turn t
+      where t.queue = settings.queue and t.at < statement_timestamp() - interval '1 minute'
+      order by t.at
+      limit 50
+    ) t
+    cross join lateral (
+      select o.laned_at, null from rdq._oldest(settings.queue) o where t.is_for_any
+      union all
+      select o.due_at, t.lane_id from rdq._overdue_in_lane(t.lane_id) o
+    ) d (due_at, lane_id)
+    where d.due_at is not null
+    order by since
+    offset 0
+  ) w
+  where w.lane_id is null or (rdq._lane_block(settings, w.lane_id)).blocked_by is null
+  order by w.since
+  limit 1
 $$;
 
 -- Returns the oldest ticket of a lane, if it has been due for a minute.

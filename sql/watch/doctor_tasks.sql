@@ -25,17 +25,14 @@ as $$
     from rdq.queue q
     cross join lateral rdq._tried_tasks(q.queue, statement_timestamp() - interval '1 minute', 50) d
     cross join lateral (
-      select (array_agg(a.message order by a.attempt_no desc))[1] as message, max(a.finished_at) as finished_at
-      from (
-        select a.outcome, a.error_type, a.message, a.attempt_no, a.finished_at
-        from rdq.attempt a
-        where a.task_id = d.task_id and a.life = d.life
-        order by a.attempt_no desc
-        limit 2
-      ) a
-      having count(*) filter (where not rdq._is_result_or_snooze(a.outcome, a.error_type)) = 2
+      select a.* from rdq.attempt a where a.task_id = d.task_id and a.life = d.life order by a.attempt_no desc limit 1
     ) r
-    where rdq._permitted(q.queue, patterns)
+    where rdq._permitted(q.queue, patterns) and not rdq._is_result_or_snooze(r.outcome, r.error_type) and (
+      select not rdq._is_result_or_snooze(a.outcome, a.error_type)
+      from rdq.attempt a
+      where a.task_id = r.task_id and a.life = r.life and a.attempt_no < r.attempt_no
+      order by a.attempt_no desc limit 1
+    )
   ) n
   group by n.queue, n.handler
 $$;

@@ -34,6 +34,42 @@ def test_the_worst_lane_costs_less_than_half_of_all(db: Connection) -> None:
     assert calls(db, "lane_status", "select rdq.lane_list(max_rows => 3)") == 3
 
 
+def test_stopped_lanes_that_fill_the_list_spare_the_others(db: Connection) -> None:
+    db.execute("""select rdq.create_queue('q', '{"lane_order": "strict"}')""")
+    db.execute(
+        "select rdq.submit('q', 'h', 'x', lane => lane) from unnest('{a, b, b}'::text[]) lane"
+    )
+    db.execute(
+        "select rdq.fail(task_id, claim_token, 'Bug', error_class => 'PERMANENT')"
+        " from rdq.claim(null, 'w', 2)"
+    )
+    db.execute("select rdq.submit('q', 'h', 'x', lane => 'c') from generate_series(1, 5)")
+    worst = "select lane, state from rdq.lane_list(max_rows => {})"
+
+    stopped = [("b", "dead_head"), ("a", "dead_head")]
+    assert db.execute(worst.format(2).encode()).fetchall() == stopped
+    assert db.execute(worst.format(9).encode()).fetchall() == [*stopped, ("c", "ready")]
+    assert calls(db, "_pending_lanes", worst.format(2)) == 0
+    assert calls(db, "_pending_lanes", worst.format(3)) == 1
+
+
+def test_only_the_families_that_can_reach_a_page_are_folded(db: Connection) -> None:
+    db.execute("select rdq.create_queue('q')")
+    db.execute(
+        """
+        select rdq.submit('q', handler, 'x', error => jsonb_build_object(
+          'class', 'PERMANENT', 'type', 'Refused', 'message', 'cannot sync tenant ' || tenant
+        ))
+        from (values ('large', 8), ('small', 1), ('tiny', 1)) h (handler, each),
+          unnest('{acme, birch, cedar, delta, ember}'::text[]) tenant, generate_series(1, each)
+        """
+    )
+    listed = "select handler, dead, cardinality(fingerprints) from rdq.causes(max_rows => 1)"
+    assert db.execute(listed).fetchall() == [("large", 40, 5)]
+    assert calls(db, "_forms", listed) == 1
+    assert calls(db, "_forms", "select rdq.causes()") == 3
+
+
 @pytest.mark.parametrize("shape", estate.SHAPES, ids=lambda shape: shape.name)
 def test_pages_of_causes_skip_small_queues_and_miss_nothing(
     db: Connection, shape: estate.Shape, monkeypatch: pytest.MonkeyPatch
@@ -82,6 +118,28 @@ def test_the_doctor_repeats_no_work_for_each_task_or_check(db: Connection) -> No
     assert calls(db, "_long_attempts", found) == 3
     assert calls(db, "_written_in_future", found) == 0
     assert calls(db, "_fresh_letters", found) == 0
+
+
+def test_the_doctor_checks_waiting_lanes_only_until_one_is_ready(db: Connection) -> None:
+    db.execute("select rdq.create_queue('q')")
+    db.execute("select rdq.submit('q', 'h', 'x', lane => 'l' || n) from generate_series(1, 20) n")
+    db.execute("update rdq.due set due_at = due_at - interval '1 hour'")
+    db.execute("update rdq.turn set at = at - interval '1 hour'")
+    found = "select count(*) from rdq.doctor() where finding like 'a lane has been waiting%'"
+    assert db.execute(found).fetchall() == [(1,)]
+    assert calls(db, "_lane_block", found) == 1
+
+
+def test_one_new_letter_shows_that_a_queue_is_growing(db: Connection) -> None:
+    db.execute("select rdq.create_queue('q')")
+    db.execute(
+        """select rdq.submit('q', 'h' || n, 'x', error => '{"class": "PERMANENT"}')"""
+        " from generate_series(1, 10) n"
+    )
+    trend = "select count, growing from rdq.dead_letter_trends(group_by => 'queue')"
+    assert db.execute(trend).fetchall() == [(10, True)]
+    # Another hour may have begun among the deaths.
+    assert calls(db, "_last_still_dead", trend) <= 2
 
 
 def owe_a_probe_in_each_queue(db: Connection) -> None:
