@@ -141,15 +141,16 @@ language plpgsql stable
 -- Runs with the settings of _purge_tasks().
 as $$
 declare
-  -- One statement, so that its snapshot has a ticket that is moving in one of the tables.
+  -- One statement, so that its snapshot has a ticket that is moving in one of the tables. Reads their primary keys.
+  -- Without the test of life, a plan from when a table was empty would read all of another index that has task_id.
   ticketed constant uuid[] := array(
     select d.task_id from rdq.due d where d.task_id = any (task_ids)
     union all
     select l.task_id from rdq.lease l where l.task_id = any (task_ids)
     union all
-    select d.task_id from rdq.dead d where d.task_id = any (task_ids)
+    select d.task_id from rdq.dead d where d.task_id = any (task_ids) and d.life >= 0
     union all
-    select a.task_id from rdq.archived a where a.task_id = any (task_ids)
+    select a.task_id from rdq.archived a where a.task_id = any (task_ids) and a.life >= 0
   );
   task_id uuid;
 begin

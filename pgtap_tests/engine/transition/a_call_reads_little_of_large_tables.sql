@@ -4,6 +4,10 @@ begin;
 select plan(20);
 select rdq.create_queue('q', '{"max_attempts": 100, "keep_dead": "1000 days"}');
 select rdq.create_queue('other', '{"keep_succeeded": "forever", "max_attempts": 10000}');
+-- The dead letters of an earlier outage are gone, but their pages are not.
+insert into rdq.dead (task_id, queue, handler, life, dead_at, reason, fingerprint)
+select gen_random_uuid(), 'other', 'h', 0, clock_timestamp(), 'EXHAUSTED', 'f' from generate_series(1, 500);
+delete from rdq.dead;
 analyze rdq.task, rdq.due, rdq.lease, rdq.dead, rdq.attempt, rdq.dedupe;
 
 create temp table crowd as
