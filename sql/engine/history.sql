@@ -28,7 +28,7 @@ declare
   );
   queue constant text := (rdq._task(task_id, 'viewer')).queue;
   is_whole constant boolean := rdq._sees_whole_payloads(queue);
-  is_inspector constant boolean := rdq._permitted(queue, rdq._queue_patterns('inspector'));
+  is_inspector constant boolean := is_whole or rdq._permitted(queue, rdq._queue_patterns('inspector'));
 begin
   perform rdq._check_count('max_rows', coalesce(max_rows, 1));
   return query

@@ -141,14 +141,17 @@ returns table (code text, kind text, not_before timestamptz, facts jsonb)
 language plpgsql stable
 as $$
 declare
-  ticket constant rdq.due := (select d from rdq.due d where d.task_id = task.id);
-  lease constant rdq.lease := (select l from rdq.lease l where l.task_id = task.id);
   letter constant rdq.archived := (select x from rdq._letters_among(array[task.id], '{dead,archived}') x);
+  ticket rdq.due;
+  lease rdq.lease;
 begin
   if letter.task_id is not null then
     return query select * from rdq._why_dead(task, rdq._letter(letter), letter.archived_at);
     return;
-  elsif ticket.task_id is not null then
+  end if;
+  ticket := (select d from rdq.due d where d.task_id = task.id);
+  lease := (select l from rdq.lease l where l.task_id = task.id);
+  if ticket.task_id is not null then
     return query select * from rdq._why_pending(task, ticket);
   elsif lease.task_id is not null then
     return query select * from rdq._why_in_flight(task, lease);
