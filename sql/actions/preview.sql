@@ -96,7 +96,7 @@ begin
   end if;
   run := rdq._with_counts(run, counts);
   select w.* into of_tasks, may_have_expired
-  from rdq._task_warnings(run, task_ids, classes, retrying) w
+  from rdq._task_warnings(run, rdq._criteria(run), task_ids, classes, retrying) w
   where run.verb = 'redrive';
   -- To count the expired letters reads each task once more, so it waits until the warnings have seen a reason for it.
   if may_have_expired and not asked.left_out ? 'expired' then

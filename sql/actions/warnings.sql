@@ -2,10 +2,11 @@
 -- rdq.task are estimated from a sample. In the sentences, {a|b} is the singular and the plural, for _inflected().
 
 -- Returns warnings about what could go wrong if a redrive started now, one sentence each. counts are those of
--- _preview(), and retrying are the selected tasks that are not dead. may_have_expired is false if it has read every
--- letter, and none has a deadline.
+-- _preview(), and retrying are the selected tasks that are not dead. selection is the run's _criteria().
+-- may_have_expired is false if it has read every letter, and none has a deadline.
 create or replace function rdq._task_warnings(
-  run rdq.run, task_ids uuid[], counts jsonb, retrying uuid[], out warnings text[], out may_have_expired boolean
+  run rdq.run, selection jsonb, task_ids uuid[], counts jsonb, retrying uuid[],
+  out warnings text[], out may_have_expired boolean
 )
 language plpgsql stable
 set enable_nestloop = on
@@ -23,7 +24,6 @@ declare
   holding_queues constant text[] := array(
     select q.queue from rdq.recovery_queue q where (rdq._on_dead(q.queue)).target is not null
   );
-  selection constant jsonb := rdq._criteria(run);
   uncaused constant jsonb := selection - '{cause,except_reason}'::text[];
   -- Deadlines and dedupe keys are in rdq.task, where a lookup reads four pages. So only one task in every "stride" is
   -- looked up, chosen by the hash of its id, and the counts are multiplied by stride. The expired letters count

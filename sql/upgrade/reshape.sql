@@ -16,7 +16,7 @@ begin
         ('_submit_many', 'outcome'),
         ('claim', 'lane'), ('exchange', 'lane'), ('_low_water_marks', 'turns_from'),
         ('recent_queue_stats', 'demand'), ('_distinct_policies', 'given'),
-        ('_preview', 'counts'), ('_task_warnings', 'may_have_expired')
+        ('_preview', 'counts')
     ) f (name, newest_column)
     join pg_proc p on p.pronamespace = 'rdq'::regnamespace and p.proname = f.name
     where f.newest_column <> all (p.proargnames)
