@@ -17,6 +17,9 @@ as $$
 declare
   -- Reading a task's outcome takes several times as long as the other parts need for a task, so take a fifth as many.
   portion constant integer := max_tasks / 5 + 1;
+  -- A queue's notes take milliseconds even if they have one fact. So a tick reads those of a hundred queues, the oldest
+  -- first, and of more only if max_tasks is above 1,000.
+  least_charge constant integer := least(max_tasks / 100, 10);
   next record;
   working uuid[];
   taken record;
@@ -55,7 +58,7 @@ begin
       end if;
       perform rdq._notify_starts(next.queue, facts) where next.announces;
       perform rdq._watch_declined(next.queue, taken.notes, portion);
-      max_tasks := max_tasks - cardinality(facts);
+      max_tasks := max_tasks - greatest(cardinality(facts), least_charge);
       again_in := case when taken.has_more then '0' else again_in end;
     end if;
     working := rdq._record_working_again(next.queue, next.looked_at, next.succeeded_at, next.every);

@@ -142,6 +142,15 @@ def test_one_new_letter_shows_that_a_queue_is_growing(db: Connection) -> None:
     assert calls(db, "_last_still_dead", trend) <= 2
 
 
+def test_the_first_failures_of_many_queues_are_read_in_several_ticks(db: Connection) -> None:
+    retry_in_queues(db, queues=110, tasks=1)
+    known = "select count(*) from rdq.incident_record"
+    assert db.execute("select again_in = '0' from rdq.upkeep()").fetchall() == [(True,)]
+    assert db.execute(known).fetchall() == [(100,)]
+    assert db.execute("select again_in = '0' from rdq.upkeep()").fetchall() == [(False,)]
+    assert db.execute(known).fetchall() == [(110,)]
+
+
 def owe_a_probe_in_each_queue(db: Connection) -> None:
     db.execute(
         """
