@@ -28,7 +28,7 @@ begin
   ) then
     installed := rdq.revision();
   end if;
-  if installed < 44 then
+  if installed < 45 then
     set local rdq.upgrade_tables = '{dead}';
     set local rdq.upgrade_functions = on;
     execute $rdq_files$-- Begin: what every way of installing does first. It waits for other installations, and takes all locks.
@@ -2580,8 +2580,8 @@ as $$
     _source_warnings, _start_heads, _start_recovery_run, _starts_slowly, _store_redrive, _store_selection,
     _store_stacks, _succeed, _summary, _suspect, _sweep_loose_stacks, _sweep_stacks, _take, _take_after, _take_heads,
     _take_mutex, _take_of_lane, _take_probes, _take_turn, _take_turns, _tallies, _tally, _task_ahead, _tasks_carrying,
-    _tasks_of_key, _tell_cause, _tell_end, _tell_ongoing, _tell_recovery, _term_edge, _term_pattern, _ticket, _totals,
-    _traces, _try_key, _try_turn, _turn, _typed_members, _unpark, _vanished_attempt, _wait_after, _waiting_in,
+    _tasks_of_key, _tell_cause, _tell_end, _tell_ongoing, _tell_recovery, _term_edge, _term_pattern, _tick, _ticket,
+    _totals, _traces, _try_key, _try_turn, _turn, _typed_members, _unpark, _vanished_attempt, _wait_after, _waiting_in,
     _waiting_lanes, _waits, _wake_others, _warn_of_checkpoints, _weigh_evidence, _whole_failure, _wind_up, _with_fact,
     _with_released_guard, _with_task_ids, _withdrawals, _word_edge
   }'::text[]
@@ -3324,7 +3324,7 @@ $$;
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.44';
+return '0.2.45';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema, as a text. It is not the version of rdq. To compare schemas, call
@@ -3339,7 +3339,7 @@ $$;
 
 comment on function rdq.revision() is
 'Returns the revision of this schema, which rises with every change of it. A client works with the revision that it was
-released with, and with every higher one. Schemas before rdq 0.3.0 lack this function.';
+released with, and with that of the next release. Schemas before rdq 0.3.0 lack this function.';
 
 -- Subscriber: a database that receives rdq's tables by logical replication.
 --
@@ -8259,9 +8259,8 @@ left join lateral (
   limit 1
 ) last_failure on true
 cross join lateral (select coalesce(due.life, lease.life, dead.life, last_attempt.life) as life) latest
--- Only the queues that the caller may see; null permits all. As subqueries, the calls are not repeated for each row.
-where (select rdq._queue_patterns('viewer')) is null
-  or task.queue like any ((select rdq._queue_patterns('viewer'))::text[]);
+-- Only the queues that the caller may see; null permits all. As a subquery, the call is not repeated for each row.
+where (task.queue like any ((select rdq._queue_patterns('viewer'))::text[])) is not false;
 
 comment on view rdq.tasks is
 'One row for each task: what was submitted, its status, and its last failure. `attempt_count` says how much of the
@@ -8335,7 +8334,7 @@ declare
   );
   queue constant text := (rdq._task(task_id, 'viewer')).queue;
   is_whole constant boolean := rdq._sees_whole_payloads(queue);
-  is_inspector constant boolean := rdq._permitted(queue, rdq._queue_patterns('inspector'));
+  is_inspector constant boolean := is_whole or rdq._permitted(queue, rdq._queue_patterns('inspector'));
 begin
   perform rdq._check_count('max_rows', coalesce(max_rows, 1));
   return query
@@ -10054,6 +10053,10 @@ as $$
 declare
   moment constant timestamptz := clock_timestamp();
   stored rdq._failure[] := array_fill(null::rdq._failure, array[cardinality(numbers)]);
+  -- Not in the query below: a loop's query gets a flat copy of an array, in which each subscript walks from the start.
+  kinds constant text[] collate "C" := array(
+    select coalesce(rdq._apart_from_message(failures[g.number]), g.number::text) from unnest(numbers) g (number)
+  );
   given record;
   own jsonb;
   failed_at timestamptz;
@@ -10075,8 +10078,8 @@ begin
       select
         g.queue collate "C", min(g.number) as number, failures[min(g.number)] as failure,
         array_agg(g.number) as numbers, array_agg(g.place) as places
-      from unnest(queues, numbers) with ordinality g (queue, number, place)
-      group by 1, coalesce(rdq._apart_from_message(failures[g.number]), g.number::text) collate "C"
+      from unnest(queues, numbers, kinds) with ordinality g (queue, number, kind, place)
+      group by 1, g.kind
     ) g
     cross join lateral (select f.* from rdq._read_failure(g.failure, g.queue) f offset 0) f
     cross join lateral (select rdq._padded_template(f.stack, f.message) offset 0) m (stack)
@@ -21719,24 +21722,27 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-  queue constant text := (select t.queue from rdq.task t where t.id = task_id);
+  queue text;
+  content bytea;
+  stored_type text;
 begin
   if max_bytes < 0 then
     raise sqlstate 'RD002' using
       message = format('max_bytes is %s', max_bytes),
       hint = 'Give 0 or more, or null for the whole payload.';
   end if;
-  perform rdq._require_for_task('inspector', queue, task_id);
   -- Read rdq.task directly, because _task() would detoast a long payload. octet_length() reads none of it, and substr()
-  -- only its beginning.
-  return query
-  select
-    substr(s.content, 1, least(max_bytes, octet_length(s.content))), rdq._content_type(t.content_type), octet_length(s.content),
-    coalesce(octet_length(s.content) > max_bytes, false), r.content is not null
-  from rdq.task t
-  cross join lateral rdq._redacted(t.payload, rdq._hidden_paths(t.queue)) r (content)
-  cross join lateral (select coalesce(r.content, t.payload)) s (content)
-  where t.id = task_id;
+  -- only its beginning. The steps below are no query, because a plan for these values would detoast it too.
+  select t.queue, t.payload, t.content_type into queue, content, stored_type from rdq.task t where t.id = task_id;
+  perform rdq._require_for_task('inspector', queue, task_id);
+  payload := rdq._redacted(content, rdq._hidden_paths(queue));
+  redacted := payload is not null;
+  content := coalesce(payload, content);
+  size_bytes := octet_length(content);
+  truncated := coalesce(size_bytes > max_bytes, false);
+  payload := substr(content, 1, least(max_bytes, size_bytes));
+  content_type := rdq._content_type(stored_type);
+  return next;
 end
 $$;
 
@@ -21878,13 +21884,18 @@ $$;
 create or replace function rdq._hidden_paths(queue text) returns text[]
 language plpgsql stable
 as $$
+declare
+  -- If the queue has been dropped, hide everything ('$'): the audit still has the payloads of tasks that were moved out
+  -- of it, but its setting redact is gone.
+  paths constant text[] := coalesce(
+    (select q.redact from rdq.queue q where q.queue = _hidden_paths.queue collate "C"), '{$}'
+  );
 begin
-  if rdq._permitted(queue, rdq._queue_patterns('admin')) then
-    return '{}';
-  end if;
-  -- If the queue has been dropped, hide everything ('$'): the audit still has the payloads of tasks that were moved out of
-  -- it, but its setting redact is gone.
-  return coalesce((select q.redact from rdq.queue q where q.queue = _hidden_paths.queue collate "C"), '{$}');
+  return case
+    when paths = '{}' then paths
+    when rdq._permitted(queue, rdq._queue_patterns('admin')) then '{}'
+    else paths
+  end;
 end
 $$;
 
@@ -23501,9 +23512,14 @@ declare
 begin
   perform rdq._check_count('max_rows', max_rows);
   return query
-  select l.*
+  -- The columns of the view rdq._dead_letter, which would look each letter up again.
+  select
+    d.task_id, d.queue, d.handler, d.dead_at, d.reason, d.error_class, d.error_type,
+    rdq._shown_message(d.message, d.queue, (select rdq._whole_in())), d.fingerprint, d.code_version,
+    (select count(*) from rdq.attempt a where a.task_id = d.task_id), d.life, t.created_at,
+    rdq._page(d.dead_at, d.task_id), d.redrive_id, t.lane
   from rdq._newest_dead(visible, rdq._queue_patterns('viewer'), max_rows, last_row.at, last_row.task_id) with ordinality d
-  cross join lateral (select l.* from rdq._dead_letter l where l.task_id = d.task_id limit 1) l
+  cross join lateral (select t.created_at, t.lane from rdq.task t where t.id = d.task_id limit 1) t
   order by d.ordinality;
   get diagnostics listed = row_count;
   perform rdq._say_if_cut(listed, max_rows);
@@ -25692,9 +25708,8 @@ as $$
       case group_by collate "C" when 'queue' then c.queue when 'code_version' then c.code_version else c.fingerprint end as name,
       date_bin(bucket, c.last_at, s.since_at) as at, sum(c.deaths)::bigint as deaths,
       min(c.first_at) as first_at, max(c.last_at) as last_at,
-      bool_or(case
-        when rdq._is_growing(c.last_at) and c.reason <> 'CANCELLED' then rdq._is_growing(rdq._last_still_dead(c.queue, c.fingerprint))
-      end) is true as growing,
+      array_agg(array[c.queue, c.fingerprint]) filter (where rdq._is_growing(c.last_at) and c.reason <> 'CANCELLED')
+        as recent,
       min(c.handler) filter (where group_by collate "C" = 'fingerprint') as handler,
       min(c.error_type) filter (where group_by collate "C" = 'fingerprint') as error_type
     from span s
@@ -25704,7 +25719,12 @@ as $$
   line as (
     select
       p.name, min(p.handler) as handler, min(p.error_type) as error_type, sum(p.deaths)::bigint as total,
-      min(p.first_at) as first_at, max(p.last_at) as last_at, bool_or(p.growing) as growing,
+      min(p.first_at) as first_at, max(p.last_at) as last_at,
+      -- One recent cause that still has a new letter is enough, so the others are not looked up.
+      bool_or(exists (
+        select from generate_subscripts(p.recent, 1) r (place)
+        where rdq._is_growing(rdq._last_still_dead(p.recent[r.place][1], p.recent[r.place][2]))
+      )) as growing,
       array_agg(p.at) as times, array_agg(p.deaths) as deaths, count(*) over () > max_rows as cut
     from point p
     group by p.name
@@ -26621,9 +26641,15 @@ declare
   most constant integer := rdq._most_tickets_read();
   moments constant timestamptz[] := array['-infinity', statement_timestamp(), statement_timestamp() + interval '1 hour', 'infinity'];
   lanes uuid[] := case when only_lane is not null then array[only_lane] end;
-  percent real;
+  percent real := 100;
 begin
-  if rdq._count_tickets(queue, only_lane, most + 1) <= most then
+  if rdq._count_tickets(queue, only_lane, most + 1) > most then
+    -- Estimate from a 1 % sample which percentage gives about 10,000 tickets. No index has has_history, and TABLESAMPLE
+    -- passes over a million rows in a twentieth of the time that reading them takes.
+    select most / (count(*) + 1.0) into percent from rdq._some_tickets(queue, only_lane, 1);
+  end if;
+  -- If all are wanted, the indexes spare us the tickets of other queues.
+  if percent >= 100 then
     return query
     select d.task_id, d.lane_id, d.due_at, d.life, 1::double precision
     from rdq._tickets_of(queue, only_lane) d
@@ -26631,9 +26657,6 @@ begin
     return;
   end if;
 
-  -- Estimate from a 1 % sample which percentage gives about 10,000 tickets. No index has has_history, and TABLESAMPLE
-  -- passes over a million rows in a twentieth of the time that reading them takes.
-  select least(most / (count(*) + 1.0), 100) into percent from rdq._some_tickets(queue, only_lane, 1);
   -- TABLESAMPLE could miss a small lane, or a few retries beside a large backlog. So each small combination of a lane
   -- and a time span (due now, within an hour, later) is read whole from the indexes, with the weight 1.
   lanes := coalesce(lanes, null::uuid || rdq._lanes_with('waiting', queue, most => 100));
@@ -26654,7 +26677,7 @@ begin
       ) as tickets
       offset 0
     ) f
-    where percent < 100 and cardinality(f.tickets) between 1 and most / cardinality(lanes) / 2
+    where cardinality(f.tickets) between 1 and most / cardinality(lanes) / 2
   ),
   whole as materialized (
     select d.* from small s cross join unnest(s.tickets) d where d.has_history
@@ -27130,14 +27153,16 @@ begin
   return query
   with failed as materialized (
     select
-      d.*, t.handler, a.error_type, dense_rank() over stratum as stratum,
+      d.*, t.handler, t.lane, a.error_type, dense_rank() over stratum as stratum,
       count(*) over (partition by d.queue, t.handler, a.error_type, d.lane_id) as size
     from (
       select d.*, bool_or(d.weight <> 1) over (partition by d.queue) as is_sample
       from rdq._sample_tickets(queues, filter ->> 'lane', 5000) d
     ) d
     cross join lateral rdq._causing_attempt(d.task_id, d.life) a
-    cross join lateral (select t.handler from rdq.task t where t.id = d.task_id limit 1) t
+    cross join lateral (
+      select t.handler, rdq._clip(t.lane, 1024) as lane from rdq.task t where t.id = d.task_id limit 1
+    ) t
     where rdq._matches(rdq._as_letter(d.task_id, d.queue, t.handler, d.life, d.lane_id, a), conditions, null)
     window stratum as (order by d.queue, t.handler, a.error_type, d.lane_id)
   ),
@@ -27161,7 +27186,7 @@ begin
   -- In an outage many tasks fail in the very same way, and one fingerprint does for all of them.
   alike as materialized (
     select
-      d.task_id, d.queue, d.handler, d.lane_id, d.life, d.due_at, d.weight / d.chance as weight,
+      d.task_id, d.queue, d.handler, d.lane, d.lane_id, d.life, d.due_at, d.weight / d.chance as weight,
       d.is_sample or d.is_thinned as is_sample, a::rdq.attempt as attempt, first_value(d.task_id) over same as model
     from drawn d
     cross join lateral rdq._causing_attempt(d.task_id, d.life) a
@@ -27172,7 +27197,7 @@ begin
   ),
   named as materialized (
     select
-      d.task_id, d.queue, d.handler, d.lane_id, d.life,
+      d.task_id, d.queue, d.handler, d.lane, d.lane_id, d.life,
       min(case when d.task_id = d.model then rdq._cause_of(d.handler, d.attempt, null) end)
         over (partition by d.model) as fingerprint,
       (d.attempt).error_class, coalesce((d.attempt).error_type, nullif((d.attempt).outcome, 'FAILED')) as error_type,
@@ -27181,7 +27206,7 @@ begin
     from alike d
   )
   select
-    n.task_id, n.queue, n.handler, (select rdq._clip(t.lane, 1024) from rdq.task t where t.id = n.task_id), n.fingerprint,
+    n.task_id, n.queue, n.handler, n.lane, n.fingerprint,
     n.error_class, n.error_type, n.message,
     case when n.attempt_no = 1 then n.finished_at else rdq._failing_since(n.task_id, n.life, n.is_release) end,
     n.finished_at, n.due_at, h.held_by, n.weight, n.is_sample
@@ -27591,7 +27616,8 @@ begin
       members := rdq._remnants(queue, name, others.prints, others.ids);
     elsif others.prints is not null then
       members := members || array(
-        select m.fingerprint from rdq._members(queue, others.prints, others.ids) m where m.cause = name and not names ? m.fingerprint
+        select m.fingerprint from rdq._members(queue, others.prints, others.ids, families => null) m
+        where m.cause = name and not names ? m.fingerprint
       );
     end if;
   end if;
@@ -27664,7 +27690,7 @@ declare
   single text[];
 begin
   select array_agg(m.fingerprint) filter (where m.cause = name), array_agg(m.fingerprint) filter (where m.pattern is null) into folded, single
-  from rdq._members(queue, fingerprints, task_ids) m;
+  from rdq._members(queue, fingerprints, task_ids, families => null) m;
   -- Test all unfolded fingerprints or none: with only some members, the caller would take a part of the cause for all
   -- of it.
   if folded is not null or cardinality(single) > 500 then
@@ -27832,7 +27858,7 @@ declare
   is_narrowed constant boolean := visible - '{queue,cause,fingerprint,fingerprints}'::text[] <> '{}';
   last_row constant text[] collate "C" := string_to_array(after collate "C", ' ');
   whole_in constant jsonb := rdq._whole_in();
-  can_narrow constant boolean := max_rows is not null and cardinality(queues) > 1;
+  can_narrow constant boolean := max_rows is not null and not visible ? 'cause';
   -- A guess at how many rows of a page a large queue has. It changes only the time.
   causes_a_queue constant integer := 4;
 begin
@@ -27843,33 +27869,32 @@ begin
   end if;
   for queue, cause, handler, error_type, message, failing, dead, lanes, exact, fingerprints, top_lanes, held,
     code_versions, first_failed_at, last_failed_at, growing, page in
-  -- The dead letters by queue, fingerprint and lane. If in_index, they are counted in dead_by_cause and their lanes in
-  -- dead_by_lane_cause; otherwise both in one pass over the table.
+  -- The dead letters by queue and fingerprint. If in_index, they are counted in dead_by_cause, and their lanes later,
+  -- for the page alone; otherwise both in one pass over the table.
   with letters as materialized (
     select
       d.queue, d.fingerprint, d.lane_id, d.reason, d.code_version, d.handler, d.error_type,
-      case when in_index then 0 else count(*) end as dead, count(*) as in_lane,
-      min(case when not in_index then d.dead_at end) as first_at,
-      max(case when not in_index then d.dead_at end) as last_at
+      count(*) as dead, min(d.dead_at) as first_at, max(d.dead_at) as last_at
     from rdq._dead_matching(of_dead, patterns) d
-    where not in_index or d.lane_id is not null
+    where not in_index
     group by d.lane_id, d.queue, d.fingerprint, d.code_version, d.handler, d.error_type, d.reason
     union all
-    select c.queue, c.fingerprint, null, c.reason, c.code_version, c.handler, c.error_type, c.size, 0, null, null
+    select c.queue, c.fingerprint, null, c.reason, c.code_version, c.handler, c.error_type, c.size, null, null
     from rdq._causes_counted(of_dead, patterns) c
     where in_index
   ),
-  -- To sample and to fold a queue are slow, so each is done only where a cause on this page can come of it. No cause
+  -- To sample and to fold are slow, so each is done only where a cause on this page can come of it. No cause
   -- spans two handlers or error types. So each such family has a cause with at_least the tasks of its largest
   -- fingerprint, and none with more than its own, at_most.
   tried as materialized (
-    select q.queue, case when can_narrow then rdq._most_retrying(q.queue) else 'infinity' end as tasks
+    select
+      q.queue,
+      case when can_narrow and cardinality(queues) > 1 then rdq._most_retrying(q.queue) else 'infinity' end as tasks
     from unnest(queues) q (queue)
   ),
   dead_print as materialized (
     select l.queue, l.fingerprint, l.handler, l.error_type, sum(l.dead)::double precision as tasks
     from letters l
-    where l.dead > 0
     group by 1, 2, 3, 4
   ),
   -- The queues with the most retries are sampled first, to learn how large a cause must be to get on the page.
@@ -27939,9 +27964,9 @@ begin
     where has_retrying and is_narrowed
   ),
   to_fold as materialized (
-    select p.queue
+    select p.queue, p.handler, p.error_type, array_agg(p.fingerprint) as prints
     from (
-      select p.queue, min(p.handler) as handler, min(p.error_type) as error_type, sum(p.tasks) as tasks
+      select p.queue, p.fingerprint, min(p.handler) as handler, min(p.error_type) as error_type, sum(p.tasks) as tasks
       from (
         table dead_print
         union all
@@ -27952,16 +27977,21 @@ begin
     group by p.queue, p.handler, p.error_type
     having ceil(sum(p.tasks)) >= (select b.tasks from bar b)
   ),
-  part (queue, fingerprint, lane_id, reason, code_version, failing, dead, in_lane, is_sample, held_by, first_at, last_at) as materialized (
+  candidate as materialized (
+    select f.queue, unnest(f.prints) as fingerprint from to_fold f
+  ),
+  part (queue, fingerprint, lane_id, reason, code_version, failing, dead, is_sample, held_by, first_at, last_at)
+  as materialized (
     select
       l.queue, l.fingerprint, l.lane_id, l.reason, l.code_version, 0::double precision, l.dead,
-      l.in_lane::double precision, false, null::text, l.first_at, l.last_at
+      false, null::text, l.first_at, l.last_at
     from letters l
-    where (l.queue in (select q.queue from to_fold q)) is true
+    where ((l.queue, l.fingerprint) in (table candidate)) is true
     union all
-    select r.queue, r.fingerprint, rdq._lane_id(r.queue, r.lane), null, null, r.weight, 0, r.weight, r.is_sample, r.held_by, null, null
+    select r.queue, r.fingerprint, rdq._lane_id(r.queue, r.lane), null, null, r.weight, 0,
+      r.is_sample, r.held_by, null, null
     from retrying r
-    where (r.queue in (select q.queue from to_fold q)) is true
+    where ((r.queue, r.fingerprint) in (table candidate)) is true
   ),
   -- Maps each fingerprint to its cause. If it is in both samples, the one of the whole queue decides (rank 1). If the
   -- filter names a cause that now has too few members to be folded, they are still shown as one row with that name.
@@ -27971,19 +28001,19 @@ begin
     ) collate "C" as cause, m.pattern
     from (
       select
-        t.queue,
+        t.queue, array_agg(t.family) filter (where t.rank = 0),
         array_agg(t.fingerprint) filter (where t.rank = 1), array_agg(t.task_id) filter (where t.rank = 1),
         array_agg(t.fingerprint) filter (where t.rank = 2), array_agg(t.task_id) filter (where t.rank = 2)
       from (
-        select 0 as rank, p.queue, null as fingerprint, null::uuid as task_id from part p
-        union all select 1, s.queue, s.fingerprint, s.task_id from sample s
-        union all select 2, r.queue, r.fingerprint, r.task_id from retrying r where is_narrowed
-      ) t
+        select 0, f.queue, null, null::uuid, rdq._family(f.handler, f.error_type) from to_fold f
+        union all select 1, s.queue, s.fingerprint, s.task_id, null from sample s
+        union all select 2, r.queue, r.fingerprint, r.task_id, null from retrying r where is_narrowed
+      ) t (rank, queue, fingerprint, task_id, family)
       group by t.queue
       having min(t.rank) = 0
-    ) q (queue, sampled_prints, sampled_ids, matching_prints, matching_ids)
+    ) q (queue, families, sampled_prints, sampled_ids, matching_prints, matching_ids)
     cross join lateral (
-      select 1 as rank, m.* from rdq._members(q.queue, q.sampled_prints, q.sampled_ids) m
+      select 1 as rank, m.* from rdq._members(q.queue, q.sampled_prints, q.sampled_ids, q.families) m
       union all
       select 2, m.* from rdq._fold_each(q.matching_prints, q.matching_ids) m where is_narrowed
     ) m
@@ -28012,6 +28042,11 @@ begin
   on_page as materialized (
     select n.* from named n where ((n.queue, n.cause) in (select s.queue, s.cause from shown s)) is true
   ),
+  -- The cause of each of their fingerprints, by fingerprint and queue. A join could become a loop over both sides.
+  page_print as materialized (
+    select jsonb_object_agg(n.key, n.cause)
+    from (select distinct n.fingerprint || n.queue, n.cause from on_page n) n (key, cause)
+  ),
   -- A row for each of their fingerprints. The one with the most dead letters gives the cause its message.
   print as (
     select p.queue, p.cause, p.fingerprint, p.dead, e.task_id, e.handler, e.error_type, e.message, e.first_at, e.last_at
@@ -28025,11 +28060,10 @@ begin
       p.fingerprint, array[p.queue], p.reasons, p.dead, of_dead - 'fingerprints' || jsonb_build_object('queue', p.queue), null, p.first_at, p.last_at
     ) e
     union all
-    select r.queue, n.cause, r.fingerprint, 0, r.task_id, r.handler, r.error_type, r.message,
-      r.first_failed_at, r.failed_at
+    select r.queue, ((table page_print) ->> (r.fingerprint || r.queue)) collate "C", r.fingerprint, 0, r.task_id,
+      r.handler, r.error_type, r.message, r.first_failed_at, r.failed_at
     from retrying r
-    join (select distinct n.queue, n.fingerprint, n.cause from on_page n) n
-      on (n.queue, n.fingerprint) = (r.queue, r.fingerprint)
+    where (table page_print) ? (r.fingerprint || r.queue)
   ),
   described as (
     select
@@ -28039,10 +28073,18 @@ begin
     from print p
     group by 1, 2
   ),
+  laned (queue, cause, lane_id, tasks) as (
+    select n.queue, n.cause, n.lane_id, n.failing + n.dead from on_page n where n.lane_id is not null
+    union all
+    select d.queue, ((table page_print) ->> (d.fingerprint || d.queue)) collate "C", d.lane_id, count(*)
+    from rdq._dead_matching(of_dead, patterns) d
+    where in_index and d.lane_id is not null and ((table page_print) ? (d.fingerprint || d.queue)) is true
+    group by d.lane_id, d.queue, d.fingerprint
+  ),
   in_lanes as (
     select l.queue, l.cause, count(*) as lanes, (array_agg(l.lane_id order by l.size desc, l.lane_id))[:5] as ids,
       (array_agg(l.size order by l.size desc))[:5] as sizes
-    from (select n.queue, n.cause, n.lane_id, round(sum(n.in_lane)) as size from on_page n where n.lane_id is not null group by 1, 2, 3) l
+    from (select n.queue, n.cause, n.lane_id, round(sum(n.tasks)) as size from laned n group by 1, 2, 3) l
     group by 1, 2
   )
   select
@@ -28159,7 +28201,8 @@ It counts in all your queues, whatever the conditions of the query. `rdq.causes(
 
 -- Returns the cause of each fingerprint in a queue, by folding them all together: up to 10,000 fingerprints of its dead
 -- letters, and the given ones, usually of its retrying tasks. task_ids has a task for each given fingerprint.
-create or replace function rdq._members(queue text, fingerprints text[], task_ids uuid[])
+-- families has results of _family(). Unless it is null, the dead letters of other families are not folded.
+create or replace function rdq._members(queue text, fingerprints text[], task_ids uuid[], families text[])
 returns table (fingerprint text, cause text, pattern text)
 language plpgsql stable
 set enable_seqscan = off
@@ -28178,7 +28221,10 @@ begin
     select d.*
     from hop h
     cross join lateral (
-      select d.queue, d.fingerprint, d.reason, d.task_id
+      select
+        d.queue, d.fingerprint, d.reason,
+        -- A fingerprint without a task is not folded, but keeps its place in the batches of _fold_each().
+        case when families is null or rdq._family(d.handler, d.error_type) = any (families) then d.task_id end
       from rdq.dead d
       where (d.queue, d.fingerprint, d.reason) > (h.queue, h.fingerprint, h.reason)
       order by d.queue, d.fingerprint, d.reason
@@ -28191,6 +28237,11 @@ begin
   return query select f.* from rdq._fold_each(known.prints || fingerprints, known.ids || task_ids) f;
 end
 $$;
+
+-- Returns one value for a handler and an error type. No cause spans two of these.
+create or replace function rdq._family(handler text, error_type text) returns text
+language sql stable
+return array[handler, error_type]::text collate "C";
 
 -- Does what _fold() does, but accepts repeated fingerprints, and more than 5,000, which it folds in batches.
 create or replace function rdq._fold_each(fingerprints text[], task_ids uuid[])
@@ -28231,7 +28282,7 @@ begin
   end if;
   select jsonb_object_agg(m.fingerprint, m.cause), count(distinct m.cause) < count(*) into names, has_folded
   from (select array_agg(r.fingerprint), array_agg(r.task_id) from rdq._retrying(jsonb_build_object('queue', queue)) r) r (prints, ids)
-  cross join lateral rdq._members(queue collate "C", r.prints, r.ids) m;
+  cross join lateral rdq._members(queue collate "C", r.prints, r.ids, families => null) m;
   if not (unsampled and has_folded) then
     return names;
   end if;
@@ -32622,8 +32673,7 @@ select
   )) as oldest_sent_age,
   array(select d.key from jsonb_each(s.listening) d where d.value = 'false' order by d.key collate "C") as unheard
 from rdq.source s
-where (select rdq._queue_patterns('viewer')) is null
-  or s.queue like any ((select rdq._queue_patterns('viewer'))::text[]);
+where (s.queue like any ((select rdq._queue_patterns('viewer'))::text[])) is not false;
 
 comment on view rdq.sources is
 'The queues that an intake fills with the dead letters of a broker. Each has the settings of `rdq.source_seen`. `alive` is true if
@@ -35275,13 +35325,47 @@ $$;
 -- Expired: no redrive sends a letter whose deadline has passed, unless its caller names the letter by its id, or gives
 -- the option "expired". The deadline is the task's own (_expired_among()), and not one that a redrive has given.
 --
--- _requested() counts such letters in run.left_out, and _letters_of() then leaves them out. A letter whose deadline
--- passes later is skipped by the step that would send it. A run keeps the option as the key "expired" of run.filter.
+-- _without_expired() counts such letters in run.left_out, and _letters_of() then leaves them out. A letter whose
+-- deadline passes later is skipped by the step that would send it. A run keeps the option as the key "expired" of
+-- run.filter.
 
 -- Tells whether a run leaves out the expired letters among those that it selects.
 create or replace function rdq._leaves_expired(run rdq.run) returns boolean
 language sql immutable
 return run.verb = 'redrive' and not run.is_listed and not run.filter ?| '{task_ids,expired}';
+
+-- Returns a run that leaves its expired letters out, if it should and has any.
+create or replace function rdq._without_expired(run rdq.run) returns rdq.run
+language plpgsql stable
+as $$
+begin
+  if rdq._leaves_expired(run) then
+    run.left_out := (
+      select jsonb_strip_nulls(jsonb_build_object('expired', nullif(count(*), 0))) from rdq._expired_letters(run)
+    );
+  end if;
+  return run;
+end
+$$;
+
+-- Tells whether one of the first letters that a run selects has expired.
+create or replace function rdq._begins_with_expired(run rdq.run) returns boolean
+language plpgsql stable
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+declare
+  criteria constant jsonb := rdq._criteria(run);
+  most_read constant integer := 20;
+begin
+  return exists (
+    select from rdq._expired_among(
+      array(select d.task_id from rdq._letters_of(run, criteria, null) d limit most_read), run.began_at
+    )
+  );
+end
+$$;
 
 -- Returns the letters that a run would select if their deadlines had not passed when it began. blocked is the id of the
 -- strict lane that waits for one.
@@ -36469,7 +36553,10 @@ declare
   step integer := case when slow_at is null then 500 else 1 end;
   place integer := 1;
   -- Sorted, because all functions that lock many dead letters do so in the order of their ids, to avoid deadlocks.
-  ids constant uuid[] := array(select distinct t.id from unnest(task_ids) t (id) order by t.id);
+  -- Successes that the caller has locked need no order.
+  ids constant uuid[] := case
+    when succeeded_in is null then array(select distinct t.id from unnest(task_ids) t (id) order by t.id) else task_ids
+  end;
   batch uuid[];
   dead uuid[];
   succeeded uuid[];
@@ -36533,8 +36620,7 @@ begin
 
     -- 3. Delete the tasks.
     stacks := stacks || rdq._delete_tasks(dead || succeeded, is_bulk => true);
-    perform rdq._forget_patches(dead || succeeded)
-    where rdq._may_be_audited(array[batch[1], batch[cardinality(batch)]]);
+    perform rdq._forget_patches(dead || succeeded) where rdq._may_be_audited(batch);
   end loop;
   if stacks is not null then
     perform rdq._collect_stacks(stacks);
@@ -36549,15 +36635,16 @@ language plpgsql stable
 -- Runs with the settings of _purge_tasks().
 as $$
 declare
-  -- One statement, so that its snapshot has a ticket that is moving in one of the tables.
+  -- One statement, so that its snapshot has a ticket that is moving in one of the tables. Reads their primary keys.
+  -- Without the test of life, a plan from when a table was empty would read all of another index that has task_id.
   ticketed constant uuid[] := array(
     select d.task_id from rdq.due d where d.task_id = any (task_ids)
     union all
     select l.task_id from rdq.lease l where l.task_id = any (task_ids)
     union all
-    select d.task_id from rdq.dead d where d.task_id = any (task_ids)
+    select d.task_id from rdq.dead d where d.task_id = any (task_ids) and d.life >= 0
     union all
-    select a.task_id from rdq.archived a where a.task_id = any (task_ids)
+    select a.task_id from rdq.archived a where a.task_id = any (task_ids) and a.life >= 0
   );
   task_id uuid;
 begin
@@ -37883,10 +37970,6 @@ begin
   );
   if (options ->> 'expired')::boolean then
     run.filter := run.filter || '{"expired": true}';
-  elsif rdq._leaves_expired(run) then
-    run.left_out := (
-      select jsonb_strip_nulls(jsonb_build_object('expired', nullif(count(*), 0))) from rdq._expired_letters(run)
-    );
   end if;
   run.edit := case when run.patch is not null then 'patch' end;
   perform rdq._check_rate((options ->> 'spread')::interval, run.per_second), rdq._check_target(run.to_queue, run.to_handler, run.to_handler_version);
@@ -38190,9 +38273,12 @@ $$;
 -- rdq.task are estimated from a sample. In the sentences, {a|b} is the singular and the plural, for _inflected().
 
 -- Returns warnings about what could go wrong if a redrive started now, one sentence each. counts are those of
--- _preview(), and retrying are the selected tasks that are not dead.
-create or replace function rdq._task_warnings(run rdq.run, task_ids uuid[], counts jsonb, retrying uuid[])
-returns text[]
+-- _preview(), and retrying are the selected tasks that are not dead. selection is the run's _criteria().
+-- may_have_expired is false if it has read every letter, and none has a deadline.
+create or replace function rdq._task_warnings(
+  run rdq.run, selection jsonb, task_ids uuid[], counts jsonb, retrying uuid[],
+  out warnings text[], out may_have_expired boolean
+)
 language plpgsql stable
 set enable_nestloop = on
 set jit = off
@@ -38209,7 +38295,6 @@ declare
   holding_queues constant text[] := array(
     select q.queue from rdq.recovery_queue q where (rdq._on_dead(q.queue)).target is not null
   );
-  selection constant jsonb := rdq._criteria(run);
   uncaused constant jsonb := selection - '{cause,except_reason}'::text[];
   -- Deadlines and dedupe keys are in rdq.task, where a lookup reads four pages. So only one task in every "stride" is
   -- looked up, chosen by the hash of its id, and the counts are multiplied by stride. The expired letters count
@@ -38225,13 +38310,27 @@ declare
   -- That may miss a few letters in doubt. If it has none, so many of the likeliest are looked at.
   most_suspects constant integer := 100;
 begin
-  return array(
-    with sample as materialized (
-      select d.task_id, d.queue, d.life, d.blocks, rdq._letter(d) as letter
-      from rdq._letters_of(run, selection, task_ids) d
-      where uuid_hash_extended(d.task_id, 0) % stride = 0
-    )
-    select concat(w.about, w.count, ' ', format(rdq._inflected(w.words, w.count::bigint), c.versions))
+  with sample as materialized (
+    select d.task_id, d.queue, d.life, d.blocks, rdq._letter(d) as letter, a.*
+    from rdq._letters_of(run, selection, task_ids) d
+    cross join lateral (
+      select
+        bool_or(a.life_deadline is not null) as has_deadline,
+        bool_or(a.life = d.life and a.late_outcome = 'SUCCEEDED') as succeeded_late,
+        -- Spares most letters _may_have_happened(), which would read their attempts again.
+        d.life > 0 or d.reason = 'AMBIGUOUS'
+          or bool_or(rdq._leaves_doubt(a.outcome, a.error_class, a.error_type, a.detail)) as is_suspect
+      from rdq.attempt a
+      where a.task_id = d.task_id
+    ) a
+    where uuid_hash_extended(d.task_id, 0) % stride = 0
+  ),
+  sentence as materialized (
+    select
+      case when w.count > 0
+        then concat(w.about, w.count, ' ', format(rdq._inflected(w.words, w.count::bigint), c.versions))
+      end as warning,
+      s.has_deadline
     from (
       select
         sum(d.size) filter (where d.error_class = 'PERMANENT') as permanent,
@@ -38247,7 +38346,9 @@ begin
     cross join (
       select
         least(doubt_stride * count(*) filter (
-          where case when uuid_hash_extended(d.task_id, 0) % doubt_stride = 0 then rdq._may_have_happened(d.letter) end
+          where case when d.is_suspect and uuid_hash_extended(d.task_id, 0) % doubt_stride = 0
+            then rdq._may_have_happened(d.letter)
+          end
         ), run.matched) as in_doubt,
         least(stride * count(*) filter (
           where d.queue = any (holding_queues) and (select true from rdq._dead_event(d.task_id, d.queue, 'SENT'))
@@ -38263,7 +38364,8 @@ begin
             ) is not null
         ), run.matched) as key_held,
         least(stride * count(*) filter (where t.withdrawn_at > rdq._overrules_until(run)), run.matched) as withdrawn,
-        least(stride * count(*) filter (where t.withdrawn_at <= rdq._overrules_until(run)), run.matched) as overruled
+        least(stride * count(*) filter (where t.withdrawn_at <= rdq._overrules_until(run)), run.matched) as overruled,
+        bool_or(d.has_deadline or t.give_up_at is not null) as has_deadline
       from sample d
       cross join lateral (
         select t.give_up_at, t.run_at, t.dedupe_key, rdq._span(t.give_up_at, t.run_at, t.created_at) as span, case
@@ -38286,15 +38388,18 @@ begin
     cross join (
       select least(stride * count(*), run.matched) as succeeded_late
       from (
-        select d.task_id, d.life from sample d
+        select from sample d where d.succeeded_late
         union all
-        select g.id, (select d.life from rdq.due d where d.task_id = g.id) from unnest(retrying) g (id)
+        select
+        from unnest(retrying) g (id)
+        cross join lateral (
+          select from rdq.attempt a
+          where a.task_id = g.id and a.life = (select d.life from rdq.due d where d.task_id = g.id)
+            and a.late_outcome = 'SUCCEEDED'
+          limit 1
+        ) a
         where uuid_hash_extended(g.id, 0) % stride = 0
       ) t
-      cross join lateral (
-        select from rdq.attempt a
-        where a.task_id = t.task_id and a.life = t.life and a.late_outcome = 'SUCCEEDED' limit 1
-      ) a
     ) l
     cross join (
       select count(*) filter (where not d.blocks) as passed, count(*) filter (where d.blocks and d.reason <> 'BEHIND' and (
@@ -38348,8 +38453,11 @@ begin
           '{has|have} in fact succeeded late, after a cancel or an expired lease: '
           'a redrive does {its|their} work again')
     ) w (count, about, words)
-    where w.count > 0
-  );
+  )
+  select
+    array(select w.warning from sentence w where w.warning is not null),
+    stride > 1 or exists (select from sentence w where w.has_deadline)
+  into warnings, may_have_expired;
 end
 $$;
 
@@ -38554,9 +38662,13 @@ as $$
 declare
   given constant jsonb := rdq._read_options(verb, options);
   listed constant uuid[] := rdq._read_ids(task_ids);
-  run constant rdq.run := rdq._with_edits(rdq._requested(verb, filter, given, listed), listed, patches, payloads);
+  run rdq.run := rdq._with_edits(rdq._requested(verb, filter, given, listed), listed, patches, payloads);
 begin
   perform rdq._check_no_null(filter);
+  -- Where letters expire, the first few usually show it. Otherwise _preview_run() finds out, and begins again.
+  if rdq._leaves_expired(run) and rdq._begins_with_expired(run) then
+    run := rdq._without_expired(run);
+  end if;
   return query select p.*, run.began_at from rdq._preview_run(run, given, listed, coalesce(patches, payloads)) p;
 end
 $$;
@@ -38593,6 +38705,7 @@ declare
   by_groups constant boolean := task_ids is null and 'dead' = any (run.states) and run.verb not in ('archive', 'cancel')
     and not (run.verb = 'redrive' and criteria ? 'lane') and spared = '{}' and not run.left_out ? 'expired'
     and not exists (select from rdq._letters_out(null) d where rdq._matches(d, criteria, run.queues));
+  asked rdq.run := run;
   others rdq.run := run;
   counts jsonb;
   classes jsonb;
@@ -38600,6 +38713,8 @@ declare
   -- fingerprint. Those of dead letters are kept only for a cancel: an index finds them again cheaply.
   chosen uuid[];
   retrying uuid[];
+  of_tasks text[];
+  may_have_expired boolean;
 begin
   perform rdq._analyze_flooded();
   others.states := array_remove(run.states, case when by_groups then 'dead' end);
@@ -38628,6 +38743,18 @@ begin
     ) c;
   end if;
   run := rdq._with_counts(run, counts);
+  select w.* into of_tasks, may_have_expired
+  from rdq._task_warnings(run, rdq._criteria(run), task_ids, classes, retrying) w
+  where run.verb = 'redrive';
+  -- To count the expired letters reads each task once more, so it waits until the warnings have seen a reason for it.
+  if may_have_expired and not asked.left_out ? 'expired' then
+    asked := rdq._without_expired(asked);
+    if asked.left_out ? 'expired' then
+      select p.* into matched, states, left_out, groups, warnings
+      from rdq._preview_run(asked, options, task_ids, edits) p;
+      return;
+    end if;
+  end if;
   perform rdq._check_run(run, options, task_ids, edits);
   matched := run.matched;
   left_out := run.left_out;
@@ -38646,7 +38773,7 @@ begin
     where r.letters > 0
   ) || rdq._rival_warnings(run, task_ids, chosen) || case run.verb
     when 'redrive' then rdq._expiry_warnings(run, task_ids) || rdq._broker_warnings(run, task_ids)
-      || rdq._task_warnings(run, task_ids, classes, retrying) || rdq._edit_warnings(run, task_ids)
+      || of_tasks || rdq._edit_warnings(run, task_ids)
       || case when states ? 'retrying' then rdq._retry_warnings(retrying) end || array(
       select 'nothing guards this redrive: if the fix did not work, it may send them all before it halts; slow start would try ten'
       where run.is_open and run.matched > 10
@@ -40359,6 +40486,7 @@ begin
   end if;
   run.run_id := rdq.uuid_v7();
   perform rdq._analyze_flooded();
+  run := rdq._without_expired(run);
   for chosen in select c.* from rdq._choose(run, task_ids) c loop
     perform rdq._add_batch(run.run_id, 1000000 * coalesce(array_position(run.states, chosen.state), 0), chosen.state, chosen.ids)
     where chosen.left_out is null;
@@ -43210,16 +43338,18 @@ begin
   filter := rdq._visible_filter(filter);
   return query
   with chosen as materialized (
-    select q.queue, r.*, s.*
+    select
+      q.queue, r.*, s.*,
+      (select c from rdq.recovery_cause c where c.queue = q.queue and c.fingerprint = r.fingerprint) as stop
     from rdq.recovery_queue q
     cross join lateral rdq._recover_setting(q.queue) s
     cross join lateral (
-      select i.fingerprint, i, (select c from rdq.recovery_cause c where c.queue = q.queue and c.fingerprint = i.fingerprint) as stop
+      select i.fingerprint, i
       from rdq.incident_record i
       where i.queue = q.queue and i.state is not null and (filter ->> 'lane' is null or i.lane = filter ->> 'lane')
         and i.handler = coalesce(filter ->> 'handler', i.handler)
       union all
-      select c.fingerprint, null, c from rdq.recovery_cause c
+      select c.fingerprint, null from rdq.recovery_cause c
       where c.queue = q.queue and c.stopped_at is not null
         and not exists (select from rdq.incident_record i where i.fingerprint = c.fingerprint and i.queue = c.queue and i.state is not null)
     ) r
@@ -43471,6 +43601,9 @@ as $$
 declare
   -- Reading a task's outcome takes several times as long as the other parts need for a task, so take a fifth as many.
   portion constant integer := max_tasks / 5 + 1;
+  -- A queue's notes take milliseconds even if they have one fact. So a tick reads those of a hundred queues, the oldest
+  -- first, and of more only if max_tasks is above 1,000.
+  least_charge constant integer := least(max_tasks / 100, 10);
   next record;
   working uuid[];
   taken record;
@@ -43509,7 +43642,7 @@ begin
       end if;
       perform rdq._notify_starts(next.queue, facts) where next.announces;
       perform rdq._watch_declined(next.queue, taken.notes, portion);
-      max_tasks := max_tasks - cardinality(facts);
+      max_tasks := max_tasks - greatest(cardinality(facts), least_charge);
       again_in := case when taken.has_more then '0' else again_in end;
     end if;
     working := rdq._record_working_again(next.queue, next.looked_at, next.succeeded_at, next.every);
@@ -43560,21 +43693,23 @@ begin
   from rdq.queue q
   cross join lateral (select rdq._keep_succeeded(q) offset 0) k (keep)
   cross join lateral rdq._upkeep_marks(q.queue) m
+  -- Only this scan passes the entries of the successes that earlier batches have deleted.
+  left join lateral (
+    select a.finished_at
+    from rdq.attempt a
+    where a.queue = q.queue and a.outcome = 'SUCCEEDED' and a.finished_at >= m.successes_from
+    order by a.finished_at
+    limit 1
+  ) oldest on true
   cross join lateral (
     select 'keep_succeeded', array(
       select a.task_id
       from rdq.attempt a
       where a.queue = q.queue and a.outcome = 'SUCCEEDED'
-        and a.finished_at >= m.successes_from and a.finished_at < moment - k.keep
+        and a.finished_at >= oldest.finished_at and a.finished_at < moment - k.keep
         -- Wait until the oldest success is overdue by a 24th of the retention, or by an hour if that is less. Each
         -- batch writes a row of the audit, and without this wait every tick would delete a few tasks.
-        and moment - k.keep - least(k.keep / 24, interval '1 hour') > (
-          select o.finished_at
-          from rdq.attempt o
-          where o.queue = q.queue and o.outcome = 'SUCCEEDED' and o.finished_at >= m.successes_from
-          order by o.finished_at
-          limit 1
-        )
+        and moment - k.keep - least(k.keep / 24, interval '1 hour') > oldest.finished_at
       order by a.finished_at
       limit each_most
       for update skip locked
@@ -44192,7 +44327,7 @@ create or replace function rdq.tick(
 language sql security definer
 set search_path = pg_catalog, pg_temp
 as $$
-  select t.reclaimed, t.given_up, t.redriven, t.purged, t.problems from rdq._tick(max_tasks, queues, spare) t
+  select t.reclaimed, t.given_up, t.redriven, t.purged, t.problems from rdq._do_tick(max_tasks, queues, spare) t
 $$;
 
 comment on function rdq.tick(integer, text[], interval) is
@@ -44222,8 +44357,9 @@ On a logical subscriber it does nothing, and `problems` has one element, which b
 Errors: RD001, RD002, RD007.';
 
 -- Does the work of tick(). Also returns how soon redrives (redrive_in) and other parts (other_in) may have more to do.
-create or replace function rdq._tick(
-  max_tasks integer, queues text[], spare interval,
+-- Until the time retain_until, retention goes on with further batches of max_tasks.
+create or replace function rdq._do_tick(
+  max_tasks integer, queues text[], spare interval, retain_until timestamptz default null,
   out reclaimed bigint, out given_up bigint, out redriven bigint, out purged bigint, out problems text[],
   out redrive_in interval, out other_in interval
 )
@@ -44243,6 +44379,7 @@ declare
   max_wasted constant interval := least('500 ms', rdq._statement_timeout() / 4);
   state rdq._tick_state;
   part text;
+  allowed integer;
   retry rdq.upkeep_fault;
 begin
   -- 1. Do nothing on a logical subscriber, whose tasks are another database's.
@@ -44261,7 +44398,13 @@ begin
   -- 3. Do each part, for the subjects that have no fault. A statement's timeout fires only once, so nothing would limit
   -- the work after it. Therefore a timeout ends both loops.
   foreach part in array parts loop
-    state := rdq._do_part(state, part, null, chosen, max_tasks, spare, max_wasted, has_triggers);
+    allowed := 0;
+    loop
+      allowed := allowed + max_tasks;
+      state := rdq._do_part(state, part, null, chosen, allowed, spare, max_wasted, has_triggers);
+      exit when (part = 'retention' and (state.handled ->> part)::integer = allowed and clock_timestamp() < retain_until)
+        is not true;
+    end loop;
     exit when state.has_timed_out;
   end loop;
 
@@ -44387,7 +44530,10 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
   batch constant integer := 1000;
-  t constant record := rdq._tick(batch, queues, spare);
+  -- Retention has a backlog every hour, and the idle parts of a tick cost a quarter as much as one of its batches. So it
+  -- does several, within a time for which a worker's claims can wait.
+  retain_for constant interval := '40 ms';
+  t constant record := rdq._do_tick(batch, queues, spare, retain_until => clock_timestamp() + retain_for);
 begin
   return query
   select t.reclaimed, t.given_up, t.redriven, t.purged, t.problems, greatest(
@@ -44405,7 +44551,8 @@ $$;
 comment on function rdq.upkeep(text[], interval) is
 'Does an `rdq.tick`, and says in `again_in` when to call it next: at once while there is a backlog, in a second while a
 redrive has tasks waiting, a probe is out or an old snapshot slows claims, and otherwise in about five seconds. After a
-slow failure, it is up to ten. Go on claiming and reporting between the calls.
+slow failure, it is up to ten. Retention goes on beyond the tick''s 1,000 tasks if that is quick. Go on claiming and
+reporting between the calls.
 
 Errors: RD001, RD002, RD007.';
 
@@ -44428,7 +44575,7 @@ begin
   chosen := rdq._chosen_queues(queues, 'upkeep');
   is_delayed := rdq._await_redrives(chosen);
   -- Tick before the last look at the queues, because a redrive or an expired lease may bring more work.
-  if (select t.redriven > 0 or t.redrive_in = '0' from rdq._tick(1000, queues, spare) t) then
+  if (select t.redriven > 0 or t.redrive_in = '0' from rdq._do_tick(1000, queues, spare) t) then
     return false;
   elsif rdq._continue_passed_over(chosen, began_at) then
     return false;
@@ -47221,8 +47368,7 @@ left join lateral (
   from rdq.event_target s
   where s.queue = q.queue and s.target is not null
 ) e (targets) on true
-where (select rdq._queue_patterns('viewer')) is null
-  or q.queue like any ((select rdq._queue_patterns('viewer'))::text[]);
+where (q.queue like any ((select rdq._queue_patterns('viewer'))::text[])) is not false;
 
 comment on view rdq.queues is
 'The queues and their settings. A null `ladder`, `handler_timeout` or `give_up_after` means none; a null
@@ -47376,8 +47522,7 @@ cross join lateral (
   from rdq.lease l
   where l.queue = q.queue
 ) l
-where (select rdq._queue_patterns('viewer')) is null
-  or q.queue like any ((select rdq._queue_patterns('viewer'))::text[]);
+where (q.queue like any ((select rdq._queue_patterns('viewer'))::text[])) is not false;
 
 comment on view rdq.queue_stats is
 'For each queue, how many tasks are due, scheduled, in flight and dead. `oldest_due_age` is the age of the oldest due
@@ -48052,6 +48197,13 @@ $$;
 --
 -- What an index knows is looked up. Everything else is found by reading tasks for a limited time, and the answer says how far
 -- that got. A payload is redacted before it is read, so that not even the time of a search depends on a hidden value.
+--
+-- A look-alike is a task that has the term only within something longer, as customer 94711 has 4711. So that they bury
+-- no whole value, a search for a number or an address has up to three stages, which its cursor carries across calls:
+--
+--   ahead   lists every hit but the look-alikes, until all is read or its allowance is spent
+--   back    reads that stretch again from its first look-alike, and lists only the look-alikes
+--   plain   lists every hit. A search for words has only this stage: their parts are what people look for
 
 create or replace function rdq.search(
   term text,
@@ -48069,6 +48221,7 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   reads_all constant boolean := coalesce(status collate "C" = 'ALL', false);
+  deadline constant timestamptz := clock_timestamp() + interval '1 second';
   known jsonb;
   reach record;
 begin
@@ -48084,10 +48237,22 @@ begin
   perform rdq._warn_if_copied('the term', term);
   known := rdq._look_up(term collate "C", queue collate "C", max_rows);
   hits := case when after is null then known else '[]' end;
-  reach := rdq._scan_tasks(
-    term collate "C", queue collate "C", status collate "C", reads_all, max_rows - jsonb_array_length(hits), after,
-    array(select (k.hit ->> 'id')::uuid from jsonb_array_elements(known) k (hit) where k.hit ->> 'kind' = 'task')
-  );
+  select 0, 0, 0, after into tasks_read, payloads_read, payloads_cut, page;
+  loop
+    reach := rdq._scan_tasks(
+      term collate "C", queue collate "C", status collate "C", reads_all, max_rows - jsonb_array_length(hits),
+      deadline, page collate "C",
+      array(select (k.hit ->> 'id')::uuid from jsonb_array_elements(known) k (hit) where k.hit ->> 'kind' = 'task')
+    );
+    hits := hits || reach.hits;
+    tasks_read := tasks_read + reach.tasks_read;
+    payloads_read := payloads_read + reach.payloads_read;
+    payloads_cut := payloads_cut + reach.payloads_cut;
+    read_until := coalesce(reach.read_until, read_until);
+    page := reach.page;
+    -- While hits are held back, a call uses its whole second, so that few pages are empty.
+    exit when not reach.owes_hits or jsonb_array_length(hits) >= max_rows or clock_timestamp() > deadline;
+  end loop;
   select
     coalesce(
       jsonb_agg(
@@ -48096,10 +48261,9 @@ begin
           h.hit ->> 'id' collate "C" desc
       ),
       '[]'
-    ),
-    reach.tasks_read, reach.payloads_read, reach.payloads_cut, reach.read_until, reach.page
-  into hits, tasks_read, payloads_read, payloads_cut, read_until, page
-  from (select rdq._described(h.hit, term) as hit from jsonb_array_elements(hits || reach.hits) h (hit) offset 0) h;
+    )
+  into hits
+  from (select rdq._described(h.hit, term) as hit from jsonb_array_elements(hits) h (hit) offset 0) h;
   if page is not null then
     raise notice 'the search has not read every task' using hint = 'To go on, give the column "page" as the argument "after".';
   elsif hits = '[]' and not reads_all then
@@ -48136,9 +48300,14 @@ it reads only the type and what you see of the message.
 A call stops at `max_rows` hits, or after a second. To go on, give `page` as `after`; it is null when all were read. `read_until` is the
 time of the last task read. `payloads_read` is less than `tasks_read` where you are not an inspector.
 
+If the term has a digit or an `@`, look-alikes come after the other hits, also across calls, so a page can be empty.
+These are the tasks that were submitted with the term but do not carry it, or whose errors have it within a longer word
+or number. They wait until all is read, or 100,000 further tasks, among which a look-alike counts as ten. Each task is
+counted and listed once, unless it changes between the calls.
+
 `ALL` goes by descending ids, which rdq makes from the time. So a task whose producer or broker gave it an id may come on any page.
-Another status goes in the order of `rdq.tasks`, and needs a queue unless it is `DEAD`. It also stops at 1,000 tasks or 8 MiB, and reads
-the first 64 KiB of a payload; `payloads_cut` counts those that were longer.
+Another status goes in the order of `rdq.tasks`, and needs a queue unless it is `DEAD`. Unless look-alikes wait, it also
+stops at 1,000 tasks or 8 MiB. It reads the first 64 KiB of a payload; `payloads_cut` counts those that were longer.
 
 Errors: RD001, RD002, RD007.';
 
@@ -48254,11 +48423,37 @@ begin
 end
 $$;
 
--- Reads tasks one by one for rdq.search, at least one, until it has max_hits or runs out of time or bytes. page is
--- where to go on. The tasks in "known" were already found by _look_up(), and are not reported again.
+-- Parses the cursor of a search, which is "position", "position;ahead;mark;spent" or "position;back;mark". Both places
+-- are cursors of _page(). In the stage ahead, mark is just before the first look-alike, and spent is 0 until there is
+-- one. In the stage back, mark is where the stage ahead has stopped. An empty place is the beginning, or there the end.
+create or replace function rdq._search_cursor(
+  term text, after text, out stage text, out place text, out mark text, out spent integer
+)
+language plpgsql stable
+as $$
+begin
+  if after !~ '^([^;]+|[^;]+;ahead;[^;]*;[0-9]{1,9}|[^;]*;back;[^;]*)$' then
+    raise sqlstate 'RD002' using
+      message = format('after is not valid: %s', left(after, 80)),
+      hint = 'Give the value of the column "page" of the previous call.';
+  end if;
+  stage := case
+    when after is null and term ~ '[0-9@]' then 'ahead'
+    else coalesce(nullif(split_part(after, ';', 2), ''), 'plain')
+  end;
+  place := nullif(split_part(after, ';', 1), '');
+  mark := nullif(split_part(after, ';', 3), '');
+  spent := coalesce(nullif(split_part(after, ';', 4), '')::integer, 0);
+end
+$$;
+
+-- Reads tasks one by one for rdq.search, at least one, until it has max_hits, runs out of time or bytes, or ends the
+-- stage ahead. page is where to go on, and owes_hits says that look-alikes are still to be listed. The tasks in "known"
+-- were already found by _look_up(), and are not reported again.
 create or replace function rdq._scan_tasks(
-  term text, queue text, status text, reads_all boolean, max_hits integer, after text, known uuid[],
-  out hits jsonb, out tasks_read integer, out payloads_read integer, out payloads_cut integer, out read_until timestamptz, out page text
+  term text, queue text, status text, reads_all boolean, max_hits integer, deadline timestamptz, after text,
+  known uuid[], out hits jsonb, out tasks_read integer, out payloads_read integer, out payloads_cut integer,
+  out read_until timestamptz, out page text, out owes_hits boolean
 )
 language plpgsql stable
 set enable_seqscan = off
@@ -48271,15 +48466,23 @@ as $$
 declare
   most_tasks constant integer := case when not reads_all then 1000 end;
   max_bytes constant integer := case when not reads_all then 65536 end;
-  deadline constant timestamptz := clock_timestamp() + interval '1 second';
+  -- The stage ahead reads so many tasks after its first look-alike. Where most are look-alikes, it gives up sooner.
+  allowance constant integer := 100000;
+  cost_of_look_alike constant integer := 10;
+  start constant record := rdq._search_cursor(term, after);
+  stage text := start.stage;
+  mark text := start.mark;
+  spent integer := start.spent;
+  turned_at constant record := rdq._page_end(mark);
   visible constant text[] := rdq._queue_patterns('viewer');
   hidden constant jsonb := rdq._hidden_by_queue();
   sieves constant bytea[] := rdq._term_sieves(array[term], is_folded => term collate "C" ~ '@');
   seams constant bytea[] := rdq._term_seams(array[term]);
   pattern constant text := rdq._term_regex(array[term], 'part');
   whole constant text := rdq._term_regex(array[term], 'value');
+  within constant text := format('[0-9A-Za-z](?:%1$s)|(?:%1$s)[0-9A-Za-z]', pattern);
   id_end constant text := case when length(rdq._pasted(term)) = 8 then rdq._pasted(term) end;
-  below constant uuid := coalesce((rdq._page_end(after)).task_id, uuid 'ffffffff-ffff-ffff-ffff-ffffffffffff');
+  below constant uuid := coalesce((rdq._page_end(start.place)).task_id, uuid 'ffffffff-ffff-ffff-ffff-ffffffffffff');
   -- An explicit cursor, because a "for" loop over a query fetches fifty rows at a time, between which the time limit
   -- could not be checked.
   tasks no scroll cursor for
@@ -48292,7 +48495,7 @@ declare
       -- A left join, so that a ticket whose task was deleted by hand still counts. A short page would pass for the last
       -- one.
       select k.task_id, k.at, coalesce(t.queue, queue), t.dedupe_key, t.lane, t.headers, t.payload, t.first_payload_hash
-      from rdq._task_keys(queue, status, most_tasks, after) k
+      from rdq._task_keys(queue, status, most_tasks, start.place) k
       left join lateral (select t.* from rdq.task t where t.id = k.task_id limit 1) t on true
       where not reads_all
     ) k
@@ -48309,7 +48512,14 @@ declare
           when c.part = 'dedupe_key' or reads_all and c.part is not null then coalesce(w.part, c.part)
           else coalesce(q.part, w.part, c.part)
         end as found_in,
-        w.part is not null as carries, p.passages
+        w.part is not null as carries, p.passages,
+        -- No later attempt, checkpoint or result takes this back, or both stages would leave the task out.
+        case
+          when start.stage = 'plain' or right(k.id::text, 8) = id_end or not rdq._is_saved_part(w.part) then false
+          when not rdq._is_saved_part(c.part) then true
+          when q.part is not null then exists (select from rdq._errors_with(k.id, hidden -> k.queue, sieves, within))
+          else false
+        end as looks_alike
       from (select case when hidden -> k.queue = '[]' then k.payload else rdq._shown_payload(k.payload, hidden -> k.queue) end as payload offset 0) s
       cross join lateral (
         select rdq._passages(case when reads_all then s.payload else substr(s.payload, 1, max_bytes) end, sieves, seams)
@@ -48358,6 +48568,9 @@ declare
     ) m on true;
   task record;
   last_id uuid;
+  is_over boolean;
+  is_first_look_alike boolean;
+  tasks_seen integer := 0;
   found_hits jsonb[] := '{}';
   bytes_left bigint := 8 * 1024 * 1024;
 begin
@@ -48366,20 +48579,46 @@ begin
   loop
     fetch tasks into task;
     exit when not found;
-    if last_id is not null and (cardinality(found_hits) >= max_hits or bytes_left <= 0 or clock_timestamp() > deadline) then
-      page := rdq._page(coalesce(read_until, 'infinity'), case when reads_all then rdq._id_between(last_id, task.id) else last_id end);
-      exit;
+    is_over := cardinality(found_hits) >= max_hits or bytes_left <= 0 or spent >= allowance
+      or clock_timestamp() > deadline;
+    is_first_look_alike := stage = 'ahead' and spent = 0 and task.looks_alike and task.id <> all (known);
+    if last_id is not null and (is_over or is_first_look_alike) then
+      page := rdq._page(
+        coalesce(read_until, 'infinity'), case when reads_all then rdq._id_between(last_id, task.id) else last_id end
+      );
+      exit when is_over;
+    end if;
+    if is_first_look_alike then
+      mark := coalesce(page, start.place);
+      page := null;
+    end if;
+    if stage = 'back' and (
+      case
+        when reads_all then task.id < turned_at.task_id
+        when status in ('PENDING', 'IN_FLIGHT') then (task.at, task.id) > (turned_at.at, turned_at.task_id)
+        else (task.at, task.id) < (turned_at.at, turned_at.task_id)
+      end
+    ) then
+      stage := 'plain';
     end if;
     last_id := task.id;
     continue when task.carries is null;
-    tasks_read := tasks_read + 1;
-    payloads_read := payloads_read + (task.size is not null)::integer;
+    tasks_seen := tasks_seen + 1;
     read_until := task.at;
     if not reads_all then
-      payloads_cut := payloads_cut + (task.size > max_bytes is true)::integer;
       bytes_left := bytes_left - least(coalesce(task.size, 0), max_bytes) - task.more_bytes;
     end if;
-    if task.found_in is not null and task.id <> all (known) then
+    if stage <> 'back' then
+      tasks_read := tasks_read + 1;
+      payloads_read := payloads_read + (task.size is not null)::integer;
+      payloads_cut := payloads_cut + (task.size > max_bytes is true)::integer;
+    end if;
+    if stage = 'ahead' and (is_first_look_alike or spent > 0) then
+      spent := spent + case when task.looks_alike then cost_of_look_alike else 1 end;
+    end if;
+    if task.found_in is not null and task.id <> all (known)
+      and (stage = 'plain' or task.looks_alike = (stage = 'back'))
+    then
       found_hits := found_hits || jsonb_build_object(
         'kind', 'task', 'id', task.id, 'found_in', task.found_in, 'carries', task.carries, 'matches',
         rdq._excerpts(
@@ -48390,7 +48629,14 @@ begin
   end loop;
   close tasks;
   hits := to_jsonb(found_hits);
-  page := case when tasks_read = most_tasks then rdq._page(read_until, last_id) else page end;
+  page := case when tasks_seen = most_tasks then rdq._page(read_until, last_id) else page end;
+  owes_hits := spent > 0 or stage = 'back' and page is not null;
+  page := case
+    when spent > 0 and (page is null or spent >= allowance) then format('%s;back;%s', mark, page)
+    when page is null or stage = 'plain' then page
+    when stage = 'ahead' then format('%s;ahead;%s;%s', page, mark, spent)
+    else format('%s;back;%s', page, mark)
+  end;
 end
 $$;
 
@@ -48608,14 +48854,16 @@ begin
   end if;
   return query
   select n.lane
-  from rdq._lanes_in_use(rdq._queue(queue)) l
+  from rdq._lanes_in_use(rdq._queue(queue), only_stopped => false) l
   cross join lateral (select coalesce(l.lane, rdq._lane_name(l.lane_id)) offset 0) n (lane)
   where n.lane is not null;
 end
 $$;
 
 -- Returns the lanes of a queue that are in use or need attention. lane is null where only _lane_name() knows it.
-create or replace function rdq._lanes_in_use(settings rdq.queue) returns table (lane_id uuid, lane text)
+-- With only_stopped, it returns just those that a dead letter or a breaker may have stopped, and visits no other.
+create or replace function rdq._lanes_in_use(settings rdq.queue, only_stopped boolean)
+returns table (lane_id uuid, lane text)
 language plpgsql stable
 -- Runs with the planner settings of its callers.
 as $$
@@ -48623,14 +48871,18 @@ begin
   return query
   select l.lane_id, max(l.lane)
   from (
-    select o.lane_id, o.lane from rdq.lane o where o.queue = settings.queue
-    union all
     select g.lane_id, g.lane from rdq.gate g
     where g.queue = settings.queue and g.open_until is not null and g.lane is not null
-    union all select unnest(rdq._pending_lanes(settings.queue, most => null)), null
-    union all select l.lane_id, null from rdq.lease l where l.queue = settings.queue and l.lane_id is not null
     union all select unnest(rdq._lanes_with('blocking', settings.queue)), null where rdq._waits_for_dead(settings)
-    union all select unnest(rdq._dying_lanes(settings)), null
+    union all
+    select o.*
+    from (
+      select o.lane_id, o.lane from rdq.lane o where o.queue = settings.queue
+      union all select unnest(rdq._pending_lanes(settings.queue, most => null)), null
+      union all select l.lane_id, null from rdq.lease l where l.queue = settings.queue and l.lane_id is not null
+      union all select unnest(rdq._dying_lanes(settings)), null
+    ) o
+    where not only_stopped
   ) l
   group by l.lane_id;
 end
@@ -48806,6 +49058,8 @@ comment on function rdq.lane_stats() is
 --
 -- No counter says how many tasks a lane has, since every submit and claim would have to write it. So one pass reads a
 -- few index entries of each lane, to rank it. Only the lanes that are returned get a name, a status and a health.
+-- The lanes that a dead letter or a breaker has stopped come first, and have indexes of their own. If they fill the
+-- list, no other is read.
 
 create or replace function rdq.lane_list(
   only_queue text default null, blocked boolean default false, max_rows bigint default 100
@@ -48826,6 +49080,7 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   troubles constant text[] := '{dead_head, breaker, failing, paused, retry_after}';
+  last_stop constant integer := array_position(troubles, 'breaker');
   patterns constant text[] := rdq._queue_patterns('viewer');
 begin
   perform rdq._require_anywhere('viewer');
@@ -48836,11 +49091,13 @@ begin
   return query
   with worst as materialized (
     select r.queue, n.lane, r.rank, r.waiting, r.oldest_due_at
-    from (
+    from unnest(array[true, false]) pass (of_stopped)
+    cross join lateral (
       select q.queue, r.*, array_position(troubles, r.state) as rank
       from rdq.queue q
-      cross join lateral rdq._lane_ranks(q, blocked) r
+      cross join lateral rdq._lane_ranks(q, blocked, pass.of_stopped) r
       where q.queue = coalesce(only_queue collate "C", q.queue) and rdq._permitted(q.queue, patterns)
+        and ((r.state = any (troubles[:last_stop])) is true) = pass.of_stopped
       order by rank, r.waiting desc, r.oldest_due_at, q.queue, r.lane_id
       offset 0
     ) r
@@ -48863,9 +49120,9 @@ lanes in which most tasks wait. With `blocked`, it returns only lanes that can s
 
 Errors: RD002, RD007.';
 
--- Returns what lane_list() ranks each lane of a queue by. lane is as in _lanes_in_use(). state is that of lane_health()
--- if it is a trouble.
-create or replace function rdq._lane_ranks(settings rdq.queue, only_blocked boolean)
+-- Returns what lane_list() ranks each lane of a queue by. lane and only_stopped are as in _lanes_in_use(). state
+-- is that of lane_health() if it is a trouble.
+create or replace function rdq._lane_ranks(settings rdq.queue, only_blocked boolean, only_stopped boolean)
 returns table (lane_id uuid, lane text, state text, waiting bigint, oldest_due_at timestamptz)
 language plpgsql stable
 -- Runs with the planner settings of lane_list().
@@ -48883,7 +49140,7 @@ begin
       is_failing => rdq._is_failing(settings.queue, a.attempts, a.failed)
     ),
     w.waiting, w.oldest_due_at
-  from rdq._lanes_in_use(settings) l
+  from rdq._lanes_in_use(settings, only_stopped) l
   left join lateral rdq._gate_of(l.lane_id) g on true
   cross join lateral (select case when has_floors then rdq._floor(l.lane_id) end offset 0) f (floor)
   cross join lateral rdq._block_of(settings, l.lane_id, g.gate, f.floor, moment) b
@@ -49330,14 +49587,17 @@ returns table (code text, kind text, not_before timestamptz, facts jsonb)
 language plpgsql stable
 as $$
 declare
-  ticket constant rdq.due := (select d from rdq.due d where d.task_id = task.id);
-  lease constant rdq.lease := (select l from rdq.lease l where l.task_id = task.id);
   letter constant rdq.archived := (select x from rdq._letters_among(array[task.id], '{dead,archived}') x);
+  ticket rdq.due;
+  lease rdq.lease;
 begin
   if letter.task_id is not null then
     return query select * from rdq._why_dead(task, rdq._letter(letter), letter.archived_at);
     return;
-  elsif ticket.task_id is not null then
+  end if;
+  ticket := (select d from rdq.due d where d.task_id = task.id);
+  lease := (select l from rdq.lease l where l.task_id = task.id);
+  if ticket.task_id is not null then
     return query select * from rdq._why_pending(task, ticket);
   elsif lease.task_id is not null then
     return query select * from rdq._why_in_flight(task, lease);
@@ -51194,7 +51454,7 @@ begin
   return query
   select
     q.queue, d.failed, d.cancelled, moment - d.oldest_failed_at, moment - l.claimed_at,
-    (select count(*) from rdq._long_attempts(q) a where a.is_hung)
+    (select count(*) from rdq._long_attempts(q) a where l.claimed_at is not null and a.is_hung)
   from rdq.queue q
   left join jsonb_array_elements(stored.counts) s (counts) on s.counts ->> 'queue' = q.queue
   -- Use the stored count, unless there is none or an earlier release has stored it without these keys.
@@ -51866,8 +52126,9 @@ declare
   -- tried.
   most_patterns constant integer := 5;
   most_doubted constant integer := 50;
-  -- So many letters are checked for a deadline that has passed.
-  most_timed constant integer := 20;
+  -- So many letters are checked for a deadline that has passed. Each costs seven pages, for every cause of a list, and
+  -- the preview of the redrive counts them all.
+  most_timed constant integer := 3;
   -- The advice says when an outage began only if that was at least this long ago.
   notable_span constant interval := '10 minutes';
   settings rdq.queue;
@@ -53163,17 +53424,14 @@ as $$
     from rdq.queue q
     cross join lateral rdq._tried_tasks(q.queue, statement_timestamp() - interval '1 minute', 50) d
     cross join lateral (
-      select (array_agg(a.message order by a.attempt_no desc))[1] as message, max(a.finished_at) as finished_at
-      from (
-        select a.outcome, a.error_type, a.message, a.attempt_no, a.finished_at
-        from rdq.attempt a
-        where a.task_id = d.task_id and a.life = d.life
-        order by a.attempt_no desc
-        limit 2
-      ) a
-      having count(*) filter (where not rdq._is_result_or_snooze(a.outcome, a.error_type)) = 2
+      select a.* from rdq.attempt a where a.task_id = d.task_id and a.life = d.life order by a.attempt_no desc limit 1
     ) r
-    where rdq._permitted(q.queue, patterns)
+    where rdq._permitted(q.queue, patterns) and not rdq._is_result_or_snooze(r.outcome, r.error_type) and (
+      select not rdq._is_result_or_snooze(a.outcome, a.error_type)
+      from rdq.attempt a
+      where a.task_id = r.task_id and a.life = r.life and a.attempt_no < r.attempt_no
+      order by a.attempt_no desc limit 1
+    )
   ) n
   group by n.queue, n.handler
 $$;
@@ -53429,34 +53687,43 @@ set plan_cache_mode = force_generic_plan
 as $$
 begin
   return query
-  with attempt as materialized (
-    select q.queue, a.*
-    from rdq.queue q
-    cross join lateral rdq._long_attempts_of(q.queue, long_attempts) a
-    where a.is_hung
-      or rdq._quiet_since(a.task_id, statement_timestamp() - a.age) < statement_timestamp() - interval '1 hour'
-  ),
-  running as materialized (
-    select q.queue, l.runner, count(*) as attempts
-    from rdq.queue q
-    cross join lateral (select l.runner from rdq._renewed_leases(q.queue) l limit 1001) l
-    where rdq._permitted(q.queue, patterns)
-    group by 1, 2
+  -- Each queue passes over all of these, so there is one row for a queue and a runner, with its worst long attempt.
+  with held as materialized (
+    select distinct on (a.queue, a.runner)
+      a.*, count(a.task_id) over pair as long, count(*) filter (where a.task_id is null) over pair as running
+    from (
+      select q.queue, a.runner, a.is_hung, a.age, a.task_id, a.handler
+      from rdq.queue q
+      cross join lateral rdq._long_attempts_of(q.queue, long_attempts) a
+      where a.is_hung
+        or rdq._quiet_since(a.task_id, statement_timestamp() - a.age) < statement_timestamp() - interval '1 hour'
+      union all
+      select q.queue, l.runner, null, null, null, null
+      from rdq.queue q
+      cross join lateral (select l.runner from rdq._renewed_leases(q.queue) l limit 1001) l
+      where rdq._permitted(q.queue, patterns)
+    ) a
+    window pair as (partition by a.queue, a.runner)
+    order by a.queue, a.runner, a.is_hung desc nulls last, a.age desc, a.task_id
   )
-  select w.queue, a.long, r.attempts::bigint, a.is_hung, a.task_id, a.handler, a.queue::text
+  select w.queue, a.all_long::bigint, a.all_running::bigint, a.is_hung, a.task_id, a.handler, a.queue::text
   from (select unnest(queues) collate "C") w (queue)
   -- Consider all queues of this queue's runners: a runner shares its slots, so what hangs in one queue holds up the
   -- others.
-  cross join lateral (select array(select r.runner from rdq._shown_runner r where r.alive and (r.queues is null or w.queue = any (r.queues))) offset 0) s (runners)
   cross join lateral (
-    select a.*, count(*) over () as long
-    from attempt a
+    select array(
+      select r.runner from rdq._shown_runner r where r.alive and (r.queues is null or w.queue = any (r.queues))
+    )
+    offset 0
+  ) s (runners)
+  cross join lateral (
+    select a.*, sum(a.long) over () as all_long, sum(a.running) over () as all_running
+    from held a
     where a.queue = w.queue or a.runner = any (s.runners)
-    order by a.is_hung desc, a.age desc, a.task_id
+    order by a.is_hung desc nulls last, a.age desc, a.task_id
     limit 1
   ) a
-  cross join lateral (select sum(r.attempts) as attempts from running r where r.queue = w.queue or r.runner = any (s.runners)) r
-  where 2 * a.long >= r.attempts;
+  where a.all_long > 0 and 2 * a.all_long >= a.all_running;
 end
 $$;
 
@@ -53822,21 +54089,31 @@ language sql stable
 as $$
   -- Reads the 50 oldest turns. While nobody claims, empty and blocked lanes keep their turns, so each lane is checked.
   -- But a sweep's turn may stand for any lane, and so may the fiftieth, beyond which nothing is read. For those, the
-  -- queue's oldest task in a lane counts.
-  select min(greatest(t.at, d.due_at))
+  -- queue's oldest task in a lane counts. To check a lane is slow, so it ends at the first that nothing blocks.
+  select w.since
   from (
-    select t.lane_id, t.at, t.sweep_after is not null or row_number() over (order by t.at rows current row) = 50 as is_for_any
-    from rdq.turn t
-    where t.queue = settings.queue and t.at < statement_timestamp() - interval '1 minute'
-    order by t.at
-    limit 50
-  ) t
-  cross join lateral (
-    select o.laned_at from rdq._oldest(settings.queue) o where t.is_for_any
-    union all
-    select o.due_at from rdq._overdue_in_lane(t.lane_id) o where (rdq._lane_block(settings, t.lane_id)).blocked_by is null
-  ) d (due_at)
-  where d.due_at is not null
+    select greatest(t.at, d.due_at) as since, d.lane_id
+    from (
+      select
+        t.lane_id, t.at,
+        t.sweep_after is not null or row_number() over (order by t.at rows current row) = 50 as is_for_any
+      from rdq.turn t
+      where t.queue = settings.queue and t.at < statement_timestamp() - interval '1 minute'
+      order by t.at
+      limit 50
+    ) t
+    cross join lateral (
+      select o.laned_at, null from rdq._oldest(settings.queue) o where t.is_for_any
+      union all
+      select o.due_at, t.lane_id from rdq._overdue_in_lane(t.lane_id) o
+    ) d (due_at, lane_id)
+    where d.due_at is not null
+    order by since
+    offset 0
+  ) w
+  where w.lane_id is null or (rdq._lane_block(settings, w.lane_id)).blocked_by is null
+  order by w.since
+  limit 1
 $$;
 
 -- Returns the oldest ticket of a lane, if it has been due for a minute.
@@ -54267,21 +54544,7 @@ create or replace function rdq._doctor_bloat(least_bytes bigint default 67108864
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
 as $$
-  with width as materialized (
-    select
-      a.attrelid, a.attnum,
-      coalesce(
-        case when a.attstattarget = 0 and pg_total_relation_size(c.oid) > least_bytes
-          then rdq._sampled_width(c.oid, a.attname)
-        end,
-        (1 - s.null_frac) * s.avg_width, case when a.attlen > 0 then a.attlen else 32 end
-      ) as bytes
-    from pg_class c
-    join pg_attribute a on a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped
-    left join pg_stats s on s.schemaname = 'rdq' and s.tablename = c.relname and s.attname = a.attname
-    where c.relnamespace = 'rdq'::regnamespace and c.relkind = 'r'
-  ),
-  relation as (
+  with relation as (
     select 'table' as kind, t.name, t.oid as table, null::smallint[] as columns, t.live_rows, pg_relation_size(t.oid) as bytes
     from rdq._table_facts() t
     where t.known
@@ -54291,6 +54554,23 @@ as $$
     join pg_index i on i.indrelid = t.oid
     join pg_class c on c.oid = i.indexrelid
     where t.known
+  ),
+  -- Widths are sampled only where the headers of the rows alone do not explain the size.
+  suspect as materialized (
+    select r.* from relation r
+    where r.bytes > least_bytes and r.bytes > 4 * r.live_rows * case r.kind when 'index' then 24 else 36 end
+  ),
+  width as materialized (
+    select
+      a.attrelid, a.attnum,
+      coalesce(
+        case when a.attstattarget = 0 then rdq._sampled_width(c.oid, a.attname) end,
+        (1 - s.null_frac) * s.avg_width, case when a.attlen > 0 then a.attlen else 32 end
+      ) as bytes
+    from pg_class c
+    join pg_attribute a on a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped
+    left join pg_stats s on s.schemaname = 'rdq' and s.tablename = c.relname and s.attname = a.attname
+    where c.oid = any (array(select r.table from suspect r))
   )
   select
     'info', r.kind || ' rdq.' || r.name,
@@ -54299,20 +54579,19 @@ as $$
       when 'index' then format('reindex index concurrently rdq.%I;', r.name)
       else format('vacuum (full, analyze) rdq.%I;  -- nobody can use the table meanwhile; or leave it: the space is used again', r.name)
     end
-  from relation r
-  where r.bytes > least_bytes
-    and r.bytes > 4 * r.live_rows * (
-      -- The estimated bytes for each row: its columns, its header, and the space that a B-tree or a fillfactor leaves
-      -- free.
-      select case r.kind when 'index' then 24 + 1.4 * sum(w.bytes) else (36 + sum(w.bytes)) * 100 / coalesce((
-        select o.option_value::integer
-        from pg_class c
-        cross join lateral pg_options_to_table(c.reloptions) o
-        where c.oid = r.table and o.option_name = 'fillfactor'
-      ), 100) end
-      from width w
-      where w.attrelid = r.table and (r.columns is null or w.attnum = any (r.columns))
-    )
+  from suspect r
+  where r.bytes > 4 * r.live_rows * (
+    -- The estimated bytes for each row: its columns, its header, and the space that a B-tree or a fillfactor leaves
+    -- free.
+    select case r.kind when 'index' then 24 + 1.4 * sum(w.bytes) else (36 + sum(w.bytes)) * 100 / coalesce((
+      select o.option_value::integer
+      from pg_class c
+      cross join lateral pg_options_to_table(c.reloptions) o
+      where c.oid = r.table and o.option_name = 'fillfactor'
+    ), 100) end
+    from width w
+    where w.attrelid = r.table and (r.columns is null or w.attnum = any (r.columns))
+  )
 $$;
 
 -- Returns the bytes that a column without statistics takes in a row, on average; null if it finds no row.

@@ -81,6 +81,10 @@ def check_console(site: Site) -> None:
     site.value("select rdq.archive(task_id) from rdq.dlq_list(max_rows => 1)")
     # Until a vacuum, a count reads every row of the pages from which the purge has deleted.
     site.db.execute("vacuum (index_cleanup on) rdq.dead")
+    # Which queues are so quick to count that each page counts them depends on the machine.
+    site.db.execute(
+        "create or replace function rdq._slow_count() returns interval return interval '0'"
+    )
     with site.serve("--upkeep"):
         wait_until(lambda: site.value("select count(*) from rdq.queue_count"))
     site.db.execute("update rdq.queue_count set took = '1 minute'")  # good for the whole test
