@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.support.browsers import Tabs, visitor, words
@@ -11,6 +12,17 @@ from tests.support.servers import Api
 
 def _seen(console: Api) -> dict[str, str]:
     return {"seen_at": console.site.value("select clock_timestamp()").isoformat()}
+
+
+def _store_count(console: Api) -> None:
+    with console.site.db.transaction():
+        console.site.db.execute("delete from rdq.queue_count")
+        console.site.db.execute(
+            "insert into rdq.queue_count select now() - interval '30 seconds', '1 minute',"
+            " jsonb_agg(to_jsonb(c) || to_jsonb(rdq._count_dead(c.queue))"
+            "   || jsonb_build_object('counted_at', now() - interval '30 s'))"
+            " from rdq._queue_counts c"
+        )
 
 
 def test_a_first_queue_and_task_appear_in_an_empty_console(console: Api, tabs: Tabs) -> None:
@@ -38,15 +50,28 @@ def test_the_figures_of_a_queue_agree_with_its_tasks_or_show_their_age(console: 
     incident.value("select rdq.submit(%s, 'ship', 'x')")
     assert "Due 1" in words(ada.get(address))
 
-    with console.site.db.transaction():
-        console.site.db.execute("delete from rdq.queue_count")
-        console.site.db.execute(
-            "insert into rdq.queue_count select now() - interval '30 seconds', '1 minute',"
-            " jsonb_agg(to_jsonb(c) || jsonb_build_object('counted_at', now() - interval '30 s'))"
-            " from rdq._queue_counts c"
-        )
+    _store_count(console)
     for path in address, "/queues", "/":
         assert re.search(r"Counted [3-5]\d s ago", words(ada.get(path)))
+    console.site.db.execute("delete from rdq.queue_count")
+
+
+@pytest.mark.parametrize("tasks", [3, 60])
+def test_a_small_queue_is_counted_again_if_its_tasks_refute_the_stored_count(
+    console: Api, tasks: int
+) -> None:
+    incident, ada = Incident(console.site, 0), visitor(console, "viewer")
+    _store_count(console)
+    incident.value(f"select rdq.submit(%s, 'ship', 'x') from generate_series(1, {tasks + 3})")
+    incident.value(
+        "select rdq.fail(task_id, claim_token, 'Bad', error_class => 'PERMANENT')"
+        " from rdq.claim(array[%s], 'test', 2)"
+    )
+    incident.value("select rdq.cancel(task_id) from rdq.claim(array[%s], 'test', 1)")
+    for status, total in ("PENDING", tasks), ("DEAD", 3):
+        shown = words(ada.get(f"/queues/{incident.queue}?status={status}"))
+        assert re.search(rf"Due {tasks} .* Dead 2 and 1 cancelled .* {total} tasks", shown)
+        assert not re.search(r"Counted [3-5]\d s ago", shown)
     console.site.db.execute("delete from rdq.queue_count")
 
 

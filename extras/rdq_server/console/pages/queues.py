@@ -27,6 +27,8 @@ _FIGURES: Final = {
     "DEAD": ("failed", "cancelled"),
 }
 MOST_TROUBLED: Final = 4
+_SMALL: Final = 500
+"""A queue that had at most so many tasks at its last count is quick to count again."""
 
 
 async def queues(page: Page) -> View:
@@ -48,12 +50,14 @@ async def queue(page: Page) -> View:
     async def read() -> Row:
         worst = await unless_slow(page.counted(queries.lanes(name, False, MOST_TROUBLED)))
         lanes = worst.rows if worst else []
+        tasks = queries.tasks(name, status, ROWS + 1, page.get("after"), with_limits=is_live)
         # The figures stand above the tasks, so they are read together, and never kept.
         counts, rows, runners = await page.read(
-            queries.queue_overview(name),
-            queries.tasks(name, status, ROWS + 1, page.get("after"), with_limits=is_live),
-            queries.RUNNERS,
+            queries.queue_overview(name), tasks, queries.RUNNERS
         )
+        if counts and not page.get("after") and _is_outdated(counts[0], status, rows):
+            fresh, rows = await page.read(queries.recount(name, _SMALL), tasks)
+            counts = [counts[0] | row for row in fresh] or counts
         since = settings["paused_at"]
         await page.ask_about_errors(name)
         return {
@@ -168,6 +172,13 @@ async def resume_lane(page: Page) -> Response:
     [row] = await page.rows(queries.lane(name, lane))
     shown = None if row["state"] == "unknown" else lane  # the pause was all that it had
     return page.done("The lane was resumed.", page.url("/lanes", queue=name, lane=shown))
+
+
+def _is_outdated(counts: Row, status: str, first_rows: list[Row]) -> bool:
+    """Tell whether the first page of tasks refutes a stored count, in a queue that is small."""
+    if status not in _FIGURES or counts["due"] + counts["scheduled"] + counts["dead"] > _SMALL:
+        return False
+    return min(sum(counts[figure] for figure in _FIGURES[status]), ROWS + 1) != len(first_rows)
 
 
 async def _total(page: Page, name: str, status: str, listed: Row, counts: list[Row]) -> str:
