@@ -106,6 +106,7 @@ def test_a_search_shows_the_whole_value_before_those_that_look_alike(
     ada, address = visitor(console, "inspector"), f"/search?term=47112&queue={queue}"
     shown = [page := ada.get(address)]
     assert "1 with the whole value" in words(page)
+    assert "read 71 tasks, and there are no more. Any further results only look" in words(page)
     while further := re.search(r'rel="next" href="([^"]+)"', shown[-1].text):
         shown.append(ada.get(unescape(further[1])))
     fields = [field for page in shown for field in re.findall(r"payload, (\w+):", words(page))]

@@ -20,7 +20,7 @@ from rdq_admin.cli.output.tables import console, is_screen
 from rdq_admin.cli.redaction import is_news, say_redacted
 from rdq_admin.cli.session import CommandSession, Row
 from rdq_admin.operations.statements import query
-from rdq_admin.operations.wording.hits import matched
+from rdq_admin.operations.wording.hits import leaves_only_look_alikes, matched
 from rdq_runner.text.terminal import visible
 
 _MOST_HITS: Final = 10000
@@ -168,11 +168,14 @@ def search(
         say(f"only {status} tasks were read; to read all, leave out --status", output.node)
     if after:
         say("only what follows --after was read; to read all, leave it out")
+    left = "not all tasks were read"
+    if leaves_only_look_alikes(found.total["page"]):
+        left = "any further hits only look like the term"
     if found.total["page"] and output.node:
-        say("not all tasks were read; to search further, raise --limit", output.node)
+        say(f"{left}; to search further, raise --limit", output.node)
     elif found.total["page"]:
         go_on = f"--after '{visible(found.total['page'])}'"
-        click.echo(f"not all tasks were read; to search further, add\n{go_on}", err=True)
+        click.echo(f"{left}; to search further, add\n{go_on}", err=True)
     elif output.is_table and not (hits or ended):
         say(session.call("retention_summary", queue=queue) or "you may see no queue", output.node)
     return ended

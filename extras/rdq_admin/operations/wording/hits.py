@@ -1,4 +1,4 @@
-"""Says in a few characters what a search has matched."""
+"""Says in a few characters what a search has matched, and what it has left."""
 
 import re
 from collections.abc import Mapping
@@ -14,3 +14,8 @@ def matched(match: Mapping[str, Any], term: str) -> str:
     before, _, after = match["excerpt"].partition("[term]")
     head, tail = _BEFORE.findall(before)[0].lstrip(": "), _AFTER.findall(after)[0]
     return f"{match['field'] or match['found_in']}: {head}{term}{tail}".rstrip()
+
+
+def leaves_only_look_alikes(page: str | None) -> bool:
+    """Tell whether a search has read every task, by the ``page`` with which it goes on."""
+    return page is not None and page.endswith(";back;")  # see rdq._search_cursor

@@ -7,6 +7,7 @@ from starlette.responses import RedirectResponse, Response
 
 from rdq_admin.operations.parsing import ids
 from rdq_admin.operations.statements import call, query
+from rdq_admin.operations.wording.hits import leaves_only_look_alikes
 from rdq_server.console.page import Again, Page, Routes, View
 from rdq_server.console.text import decoded
 from rdq_server.core.database import Row
@@ -72,6 +73,7 @@ async def _results(
         if error.field:
             raise
         return {**nothing, "problem": explained(error)}
+    reach["has_read_all"] = leaves_only_look_alikes(reach["page"])
     await page.ask_about_errors(queue)
     for hit in hits:
         hit["url"] = page.url(_PATHS[hit["kind"]], hit["id"])

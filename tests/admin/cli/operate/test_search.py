@@ -85,6 +85,15 @@ def test_an_interrupted_search_shows_what_it_has_found(
     assert "not all tasks were read" in done.stderr
 
 
+def test_a_search_that_has_read_all_says_that_only_look_alikes_are_left(
+    rdq: Rdq, dead: Dead
+) -> None:
+    dead.letters(13, payload='{"customer": 94711}')
+    said = rdq("task", "search", "4711", "--limit", "2").stderr
+    assert "tasks read: 13;" in said
+    assert "any further hits only look like the term; to search further" in said
+
+
 def test_a_viewer_is_told_that_no_payload_was_read(rdq: Rdq, dead: Dead, database: str) -> None:
     dead.letters(2)
     with ExitStack() as stack:
