@@ -2,7 +2,7 @@ begin;
 \ir ../helpers/common.psql
 \ir ../helpers/roles.psql
 set local client_min_messages = warning;
-select plan(8);
+select plan(9);
 
 select rdq.create_queue('q', '{"redact": ["$.card"]}');
 select pg_temp.create_role(c, '{q}') from unnest('{viewer,inspector,admin}'::text[]) c;
@@ -31,6 +31,12 @@ select is(pg_temp.shown('admin', 'declined'), 'message [term]: card ''secret''',
 select is(pg_temp.shown(c, 'declined'), 'message [term]: card <value>', 'is redacted for the ' || c)
 from unnest('{viewer,inspector}'::text[]) c;
 select is(pg_temp.shown('admin', 'pay.py'), 'stack in [term]', 'a stack');
+
+select rdq.submit('q', 'h', json_build_object('n', 1, 'shop', 'initech'));
+select is(
+  pg_temp.shown('admin', 'initech'), 'payload shop {"n" : 1, "shop" : "[term]"}',
+  'the field is named also where a space precedes the colon, as json_build_object writes it'
+);
 
 select * from finish();
 rollback;

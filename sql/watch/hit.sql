@@ -67,7 +67,9 @@ begin
     )
     select jsonb_build_object(
       'found_in', s.part, 'excerpt', rdq._one_line(right(s.pieces[n], 30) || '[term]' || left(s.pieces[n + 1], 20)),
-      'field', substring(right(s.pieces[n], 200) from E'(?:^|["?& ])([A-Za-z_][\\w.-]*)(?:\\\\*":(?:(?!":)[^{}])*|=[^=&"]*)$')
+      'field', substring(
+        right(s.pieces[n], 200) from E'(?:^|["?& ])([A-Za-z_][\\w.-]*)(?:\\\\*" *:(?:(?!" *:)[^{}])*|=[^=&"]*)$'
+      )
     )
     from (
       select * from submitted
