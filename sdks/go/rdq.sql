@@ -48039,7 +48039,9 @@ begin
     )
     select jsonb_build_object(
       'found_in', s.part, 'excerpt', rdq._one_line(right(s.pieces[n], 30) || '[term]' || left(s.pieces[n + 1], 20)),
-      'field', substring(right(s.pieces[n], 200) from E'(?:^|["?& ])([A-Za-z_][\\w.-]*)(?:\\\\*":(?:(?!":)[^{}])*|=[^=&"]*)$')
+      'field', substring(
+        right(s.pieces[n], 200) from E'(?:^|["?& ])([A-Za-z_][\\w.-]*)(?:\\\\*" *:(?:(?!" *:)[^{}])*|=[^=&"]*)$'
+      )
     )
     from (
       select * from submitted
@@ -48265,7 +48267,12 @@ begin
   into hits
   from (select rdq._described(h.hit, term) as hit from jsonb_array_elements(hits) h (hit) offset 0) h;
   if page is not null then
-    raise notice 'the search has not read every task' using hint = 'To go on, give the column "page" as the argument "after".';
+    raise notice using
+      message = case
+        when page collate "C" like '%;back;' then 'any further hits only look like the term'
+        else 'the search has not read every task'
+      end,
+      hint = 'To go on, give the column "page" as the argument "after".';
   elsif hits = '[]' and not reads_all then
     raise notice 'the search has read only % tasks', status using hint = 'To read all, and the archive, give status => ''ALL''.';
   elsif hits = '[]' then
