@@ -44402,8 +44402,8 @@ begin
     loop
       allowed := allowed + max_tasks;
       state := rdq._do_part(state, part, null, chosen, allowed, spare, max_wasted, has_triggers);
-      exit when (part = 'retention' and (state.handled ->> part)::integer = allowed and clock_timestamp() < retain_until)
-        is not true;
+      exit when part <> 'retention' or (state.handled ->> part)::integer is distinct from allowed
+        or (clock_timestamp() < retain_until) is not true;
     end loop;
     exit when state.has_timed_out;
   end loop;
@@ -44530,8 +44530,8 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
   batch constant integer := 1000;
-  -- Retention has a backlog every hour, and the idle parts of a tick cost a quarter as much as one of its batches. So it
-  -- does several, within a time for which a worker's claims can wait.
+  -- Retention has a backlog every hour, and the idle parts of a tick cost a quarter as much as one of its batches.
+  -- So it does several, within a time for which a worker's claims can wait.
   retain_for constant interval := '40 ms';
   t constant record := rdq._do_tick(batch, queues, spare, retain_until => clock_timestamp() + retain_for);
 begin

@@ -8,8 +8,8 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
   batch constant integer := 1000;
-  -- Retention has a backlog every hour, and the idle parts of a tick cost a quarter as much as one of its batches. So it
-  -- does several, within a time for which a worker's claims can wait.
+  -- Retention has a backlog every hour, and the idle parts of a tick cost a quarter as much as one of its batches.
+  -- So it does several, within a time for which a worker's claims can wait.
   retain_for constant interval := '40 ms';
   t constant record := rdq._do_tick(batch, queues, spare, retain_until => clock_timestamp() + retain_for);
 begin
