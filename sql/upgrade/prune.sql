@@ -132,24 +132,28 @@ begin
           case when o.name not in (select n.name from own n where n.is_loaded) then 'drop' end
         -- A private function is explained in the source. CREATE OR REPLACE keeps a comment that it had.
         when o.is_loaded then case when o.description is not null then 'uncomment' end
-        -- Beside a successor of the same name, a call could be ambiguous.
-        when o.bare_name in (select n.bare_name from own n where n.is_loaded and n.is_routine) then 'drop'
         -- No call of a release before the last is under way.
         when revision_before < last_release or revision_before = last_release and o.retired_at is not null then 'drop'
         when o.retired_at < now() - retention then 'drop'
+        -- Beside a successor of the same name, a call could be ambiguous. One that is under way knows it by its OID.
+        when o.bare_name in (select n.bare_name from own n where n.is_loaded and n.is_routine) then 'rename'
         when o.retired_at is null then 'retire'
-      end as fate
+      end as fate,
+      '_retired_' || o.objid as retired_name
       from own o
     )
   select
     array_agg(j.objid) filter (where j.fate = 'drop' and j.is_routine),
     array_agg(j.objid) filter (where j.fate = 'drop' and not j.is_routine),
-    array_agg(format('comment on routine %s is %L', j.objid::regprocedure, case j.fate
-      when 'retire' then format('Retired at %s (Unix time); a later upgrade drops it.', extract(epoch from now())::bigint)
-    end)) filter (where j.fate in ('retire', 'uncomment')),
-    array_agg(distinct j.name collate "C" order by j.name collate "C") filter (where j.fate is distinct from 'drop')
+    array_agg(format('comment on routine %s is %L', j.objid::regprocedure, case when j.fate <> 'uncomment' then
+      format('Retired at %s (Unix time); a later upgrade drops it.', extract(epoch from now())::bigint)
+    end)) filter (where j.fate <> 'drop')
+    || array_agg(format('alter routine %s rename to %I', j.objid::regprocedure, j.retired_name))
+      filter (where j.fate = 'rename'),
+    array_agg(distinct kept.name order by kept.name) filter (where j.fate is distinct from 'drop')
   into routines, views, commands, names
-  from judged j;
+  from judged j
+  cross join lateral (select case j.fate when 'rename' then j.retired_name else j.name end collate "C") kept (name);
 
   -- 3. Do it.
   perform rdq._drop_objects(routines, views);

@@ -641,6 +641,19 @@ def test_a_fault_of_a_part_that_is_gone_is_forgotten(old):
     assert execute(old, "select 1 from rdq.upkeep_fault where part = 'upgrade'") == []
 
 
+@pytest.mark.parametrize("commit", [LATEST])
+def test_a_call_that_is_under_way_finds_each_private_function_that_it_has_looked_up(old):
+    private = """select oid, proname from pg_proc
+        where pronamespace = 'rdq'::regnamespace and left(proname, 1) = '_'"""
+    retired = "select objoid from pg_description where description like 'Retired at %'"
+    before = dict(execute(old, f"{private} and oid not in ({retired})"))
+    migrate(old)
+    after = dict(execute(old, private))
+    assert [name for oid, name in before.items() if oid not in after] == []
+    renamed = {before[oid] for oid in before if after[oid] != before[oid]}
+    assert {"_bury", "_verdict"} <= renamed <= set(after.values())
+
+
 @pytest.mark.parametrize("commit", [LAST_WITH_PRIVATE_COMMENTS])
 @pytest.mark.parametrize("upgrade", WAYS)
 def test_an_upgrade_clears_the_comments_on_private_functions(old_to_read, new_to_read):

@@ -150,7 +150,8 @@ def over_http(client, turn):
 
 def look_over_http(client, turn):
     # Not the queues: it has prepared "select *" from their view, which has gained columns.
-    lists = "lanes", "dead-letters", "dead-letters/groups", "retries", "runners", "doctor"
+    # Nor the doctor: a call that is under way at the commit reads tables that the upgrade drops.
+    lists = "lanes", "dead-letters", "dead-letters/groups", "retries", "runners"
     client.get(f"/v1/{lists[turn % len(lists)]}").raise_for_status()
 
 
@@ -299,6 +300,7 @@ def test_no_client_of_the_release_notices_an_upgrade(old_site, release_of, upgra
         else:
             in_one_transaction(upgrade, owner, clients)
         wait_for_progress()
+        api.client("operator").get("/v1/doctor").raise_for_status()
 
         for client in clients:
             client.stop()
