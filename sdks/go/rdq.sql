@@ -56855,7 +56855,7 @@ $$;
 -- Own grants: a user may have granted privileges on rdq's objects by hand, for example to a role that makes backups. An
 -- upgrade extends these to its new objects where the role's work would otherwise fail.
 
--- Grants again what roles had on a function or view that the upgrade has dropped and created under the same name.
+-- Grants again what roles had on a function or view whose name the upgrade has given to a new one.
 create or replace function rdq._restore_grants() returns void
 language plpgsql
 as $$
@@ -56867,7 +56867,7 @@ begin
       select g.*
       from jsonb_to_recordset(current_setting('rdq.grants_before')::jsonb)
         g (oid oid, name name, privilege text, grantee oid, is_grantable boolean)
-      where not exists (select from pg_proc p where p.oid = g.oid)
+      where not exists (select from pg_proc p where p.oid = g.oid and p.proname = g.name)
         and not exists (select from pg_class c where c.oid = g.oid)
     )
     select format('grant %s on %s to %s%s',
@@ -57112,10 +57112,11 @@ begin
         when revision_before < last_release or revision_before = last_release and o.retired_at is not null then 'drop'
         when o.retired_at < now() - retention then 'drop'
         -- Beside a successor of the same name, a call could be ambiguous. One that is under way knows it by its OID.
-        when o.bare_name in (select n.bare_name from own n where n.is_loaded and n.is_routine) then 'rename'
+        when o.bare_name in (select n.bare_name from own n where n.is_loaded and n.is_routine) then
+          case when revision_before = last_release then 'rename' else 'drop' end
         when o.retired_at is null then 'retire'
       end as fate,
-      '_retired_' || o.objid as retired_name
+      '_retired' || o.bare_name as retired_name
       from own o
     )
   select

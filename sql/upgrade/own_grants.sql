@@ -1,7 +1,7 @@
 -- Own grants: a user may have granted privileges on rdq's objects by hand, for example to a role that makes backups. An
 -- upgrade extends these to its new objects where the role's work would otherwise fail.
 
--- Grants again what roles had on a function or view that the upgrade has dropped and created under the same name.
+-- Grants again what roles had on a function or view whose name the upgrade has given to a new one.
 create or replace function rdq._restore_grants() returns void
 language plpgsql
 as $$
@@ -13,7 +13,7 @@ begin
       select g.*
       from jsonb_to_recordset(current_setting('rdq.grants_before')::jsonb)
         g (oid oid, name name, privilege text, grantee oid, is_grantable boolean)
-      where not exists (select from pg_proc p where p.oid = g.oid)
+      where not exists (select from pg_proc p where p.oid = g.oid and p.proname = g.name)
         and not exists (select from pg_class c where c.oid = g.oid)
     )
     select format('grant %s on %s to %s%s',

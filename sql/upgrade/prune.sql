@@ -136,10 +136,11 @@ begin
         when revision_before < last_release or revision_before = last_release and o.retired_at is not null then 'drop'
         when o.retired_at < now() - retention then 'drop'
         -- Beside a successor of the same name, a call could be ambiguous. One that is under way knows it by its OID.
-        when o.bare_name in (select n.bare_name from own n where n.is_loaded and n.is_routine) then 'rename'
+        when o.bare_name in (select n.bare_name from own n where n.is_loaded and n.is_routine) then
+          case when revision_before = last_release then 'rename' else 'drop' end
         when o.retired_at is null then 'retire'
       end as fate,
-      '_retired_' || o.objid as retired_name
+      '_retired' || o.bare_name as retired_name
       from own o
     )
   select

@@ -16,14 +16,7 @@ from rdq_runner.database.version import REVISION
 from rdq_runner.schema import migrate as migrate_module
 from rdq_runner.schema import schema_files
 from rdq_runner.schema.migrate import MigrationError, migrate
-from tests.runner.schema.ways import (
-    as_superuser,
-    dump,
-    execute,
-    with_psql,
-    with_the_statement,
-    without_retired,
-)
+from tests.runner.schema.ways import as_superuser, dump, execute, with_psql, with_the_statement
 from tests.support.waiting import wait_until
 
 Release = Callable[[str, str], None]
@@ -301,7 +294,7 @@ def test_a_public_function_or_view_that_the_source_has_lost_goes_at_once(
     assert execute(installed, "select * from rdq.all_gone()") == [(1,)]
     next_release(f"sql/{name}", usual)
     migrate(installed)
-    assert dump(without_retired(installed)) == usual_dump
+    assert dump(installed) == usual_dump
 
 
 def test_a_private_function_that_comes_back_is_no_longer_retired(installed, usual_dump):
