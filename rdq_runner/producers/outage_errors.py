@@ -62,6 +62,10 @@ def is_pool_timeout(error: BaseException) -> bool:
 
 def is_closed_pool(error: BaseException) -> bool:
     """Whether the application has closed its asynchronous pool."""
+    if isinstance(error, AttributeError):
+        # asyncpg raises this if a connection is terminated between two steps of a statement.
+        *_, (raiser, _) = walk_tb(error.__traceback__)
+        return bool(raiser.f_globals.get("__package__") == "asyncpg")
     is_of_asyncpg = is_instance(error, "asyncpg.InterfaceError") and "pool is clos" in str(error)
     return is_of_asyncpg or is_instance(error, "psycopg_pool.PoolClosed")
 

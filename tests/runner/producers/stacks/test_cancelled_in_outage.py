@@ -10,6 +10,7 @@ from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextma
 from functools import partial
 
 import anyio
+import asyncpg
 import psycopg
 import pytest
 from asgiref.sync import async_to_sync
@@ -96,6 +97,27 @@ def test_on_every_kind_of_source_it_is_stored_after_its_pool_and_loop_have_ended
     wait_until(lambda: not standbys())
     assert (kept(db), lost(caplog)) == (len(ASYNC_KINDS), 0)
     assert "may not be stored" not in caplog.text
+
+
+def test_it_is_stored_if_asyncpg_terminates_the_pool_in_the_middle_of_a_statement(
+    database, db, monkeypatch
+):
+    prepare = asyncpg.Connection._get_statement
+
+    async def story():
+        async def prepare_and_terminate(*arguments, **options):
+            statement = await prepare(*arguments, **options)
+            pool.terminate()
+            return statement
+
+        async with AsyncExitStack() as stack:
+            pool = await opened("async asyncpg pool", database, stack)
+            monkeypatch.setattr(asyncpg.Connection, "_get_statement", prepare_and_terminate)
+            await times_out(hanging(pool))
+
+    asyncio.run(story())
+    wait_until(lambda: not standbys())
+    assert kept(db) == 1
 
 
 def test_its_loop_can_end_although_the_driver_swallows_the_cancel(database, server, db):
