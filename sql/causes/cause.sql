@@ -294,6 +294,7 @@ declare
   -- them.
   whole constant text[] := '{cause,fingerprint,fingerprints,handler,error_type}';
   is_part constant boolean := patterns is not null or filter - whole ?| rdq._keys_by_lookup('cause_index');
+  has_conditions constant boolean := filter - whole - '{queue,dead_reason,except_reason}'::text[] <> '{}';
 begin
   -- A small group may be scattered among many other letters of its fingerprint. So read all of it through
   -- dead_by_cause, which the "order by" forces. For a large group, a walk from either end of dead_by_fingerprint soon
@@ -305,7 +306,8 @@ begin
     cross join lateral (
       select d.dead_at
       from rdq.dead d
-      where (d.queue, d.fingerprint, d.reason) = (q.queue, _group_ends.fingerprint, r.reason) and rdq._matches(d, filter, patterns)
+      where (d.queue, d.fingerprint, d.reason) = (q.queue, _group_ends.fingerprint, r.reason)
+        and case when has_conditions then rdq._matches(d, filter, null) else true end
       order by d.error_class, d.code_version, d.handler, d.error_type
       offset 0
     ) d;

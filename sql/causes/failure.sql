@@ -2,7 +2,7 @@
 --
 --   fold      to show several look-alike fingerprints as one cause (fold.sql)
 --   members   the fingerprints of a cause. One that is not folded has a single member, which is also its name
---   sample    up to about 1,000 retrying tasks of a queue, each with a weight (_retrying() in retrying.sql)
+--   sample    up to about 1,000 retrying tasks of a queue, each with a weight (_retry_sample() in retrying.sql)
 --
 -- Causes are not stored, but computed for each queue at each call. Lists and filters agree on them because all fold the
 -- same fingerprints, in _members(): those of the queue's dead letters, and those of its sample. If a later query finds
@@ -155,26 +155,31 @@ begin
     order by t.tasks desc, t.queue limit max_rows / causes_a_queue + 1
   ),
   first_sample as materialized (
-    select r.* from first_queue q cross join lateral rdq._retrying(jsonb_build_object('queue', q.queue)) r
+    select r.* from first_queue q cross join lateral rdq._retry_sample(jsonb_build_object('queue', q.queue)) r
   ),
-  -- In the other queues, all tasks that may be retrying could be in any one family.
-  family as materialized (
-    select
-      t.queue, t.tasks, floor(max(f.tasks)) as at_least, ceil(coalesce(sum(f.tasks), 0)) as known,
-      ceil(coalesce(sum(f.tasks), 0)) + t.tasks as at_most
+  -- The families by their dead letters, and in those first queues by their samples too.
+  known as materialized (
+    select p.queue, floor(max(p.tasks)) as at_least, ceil(sum(p.tasks)) as tasks
     from (
-      select t.queue, case when t.queue in (select q.queue from first_queue q) then 0 else t.tasks end from tried t
-    ) t (queue, tasks)
-    left join (
-      select p.queue, min(p.handler) as handler, min(p.error_type) as error_type, sum(p.tasks) as tasks
+      select p.queue, p.handler, p.error_type, p.tasks from dead_print p where p.queue not in (table first_queue)
+      union all
+      select p.queue, min(p.handler), min(p.error_type), sum(p.tasks)
       from (
-        table dead_print
+        select p.* from dead_print p where (p.queue in (table first_queue)) is true
         union all
         select s.queue, s.fingerprint, s.handler, s.error_type, s.weight from first_sample s
       ) p
       group by p.queue, p.fingerprint
-    ) f on f.queue = t.queue
-    group by t.queue, t.tasks, f.handler, f.error_type
+    ) p
+    group by p.queue, p.handler, p.error_type
+  ),
+  -- In the other queues, all tasks that may be retrying could be in any one family.
+  family as materialized (
+    select t.queue, t.tasks, k.at_least, coalesce(k.tasks, 0) as known, coalesce(k.tasks, 0) + t.tasks as at_most
+    from (
+      select t.queue, case when t.queue in (table first_queue) then 0 else t.tasks end from tried t
+    ) t (queue, tasks)
+    left join known k on k.queue = t.queue
   ),
   bar as materialized (
     select coalesce((
@@ -183,18 +188,20 @@ begin
       order by o.at_least desc offset max_rows - 1 limit 1
     ), 0) as tasks
   ),
+  -- The queues that may have a cause on the page.
+  contender as materialized (
+    select f.queue, f.tasks, max(f.known) as dead
+    from family f
+    where f.at_most >= (select b.tasks from bar b)
+    group by 1, 2
+  ),
   to_sample as materialized (
     select q.queue
-    from (
-      select f.queue, f.tasks, max(f.known) as dead
-      from family f
-      where f.tasks > 0 and f.at_most >= (select b.tasks from bar b)
-      group by 1, 2
-      offset 0
-    ) q
+    from contender q
     cross join bar b
     -- A family has only one handler, and to count those costs far less than a sample.
     where case
+      when q.tasks = 0 then false
       when q.tasks = 'infinity' or q.dead + 1 >= b.tasks then true
       else q.dead + rdq._most_of_one_handler(q.queue) >= b.tasks
     end
@@ -202,7 +209,7 @@ begin
   sample as materialized (
     table first_sample
     union all
-    select r.* from to_sample q cross join lateral rdq._retrying(jsonb_build_object('queue', q.queue)) r
+    select r.* from to_sample q cross join lateral rdq._retry_sample(jsonb_build_object('queue', q.queue)) r
   ),
   retrying as materialized (
     select s.*
@@ -211,7 +218,7 @@ begin
     union all
     select r.*
     from to_sample q
-    cross join lateral rdq._retrying(visible || jsonb_build_object('queue', q.queue)) r
+    cross join lateral rdq._retry_sample(visible || jsonb_build_object('queue', q.queue)) r
     where has_retrying and is_narrowed
   ),
   to_fold as materialized (
@@ -219,7 +226,8 @@ begin
     from (
       select p.queue, p.fingerprint, min(p.handler) as handler, min(p.error_type) as error_type, sum(p.tasks) as tasks
       from (
-        table dead_print
+        select p.* from dead_print p
+        where p.queue not in (select t.queue from tried t except select c.queue from contender c)
         union all
         select r.queue, r.fingerprint, r.handler, r.error_type, r.weight from retrying r
       ) p
@@ -231,16 +239,15 @@ begin
   candidate as materialized (
     select f.queue, unnest(f.prints) as fingerprint from to_fold f
   ),
-  part (queue, fingerprint, lane_id, reason, code_version, failing, dead, is_sample, held_by, first_at, last_at)
+  part (queue, fingerprint, lane_id, reason, code_version, failing, dead, is_sample, first_at, last_at)
   as materialized (
     select
       l.queue, l.fingerprint, l.lane_id, l.reason, l.code_version, 0::double precision, l.dead,
-      false, null::text, l.first_at, l.last_at
+      false, l.first_at, l.last_at
     from letters l
     where ((l.queue, l.fingerprint) in (table candidate)) is true
     union all
-    select r.queue, r.fingerprint, rdq._lane_id(r.queue, r.lane), null, null, r.weight, 0,
-      r.is_sample, r.held_by, null, null
+    select r.queue, r.fingerprint, r.lane_id, null, null, r.weight, 0, r.is_sample, null, null
     from retrying r
     where ((r.queue, r.fingerprint) in (table candidate)) is true
   ),
@@ -280,7 +287,6 @@ begin
     from (
       select
         n.queue, n.cause, round(sum(n.failing))::bigint as failing, sum(n.dead)::bigint as dead, not bool_or(n.is_sample) as exact,
-        array_agg(n.held_by) filter (where n.held_by is not null) as holds, array_agg(n.failing) filter (where n.held_by is not null) as weights,
         coalesce(array_agg(distinct n.code_version) filter (where n.code_version is not null), '{}') as versions
       from named n
       group by 1, 2
@@ -311,10 +317,19 @@ begin
       p.fingerprint, array[p.queue], p.reasons, p.dead, of_dead - 'fingerprints' || jsonb_build_object('queue', p.queue), null, p.first_at, p.last_at
     ) e
     union all
-    select r.queue, ((table page_print) ->> (r.fingerprint || r.queue)) collate "C", r.fingerprint, 0, r.task_id,
-      r.handler, r.error_type, r.message, r.first_failed_at, r.failed_at
-    from retrying r
-    where (table page_print) ? (r.fingerprint || r.queue)
+    select
+      r.queue, ((table page_print) ->> (r.fingerprint || r.queue)) collate "C", r.fingerprint, 0, r.task_id, r.handler,
+      r.error_type,
+      (select left(a.message, 200) from rdq.attempt a where (a.task_id, a.attempt_no) = (r.task_id, r.attempt_no)),
+      r.first_at, r.failed_at
+    from (
+      select distinct on (r.queue collate "C", r.fingerprint collate "C") r.*, min(
+        case r.attempt_no when 1 then r.failed_at else rdq._failing_since(r.task_id, r.life, r.is_release) end
+      ) over (partition by r.queue collate "C", r.fingerprint collate "C") as first_at
+      from retrying r
+      where (table page_print) ? (r.fingerprint || r.queue)
+      order by r.queue collate "C", r.fingerprint collate "C", r.failed_at desc, r.task_id desc
+    ) r
   ),
   described as (
     select
@@ -322,6 +337,14 @@ begin
       (array_agg(p.message order by p.dead desc, p.last_at desc))[1] as message,
       (array_agg(p.fingerprint order by p.dead desc, p.fingerprint))[1] as largest, max(p.last_at) filter (where p.dead > 0) as last_dead_at
     from print p
+    group by 1, 2
+  ),
+  held as (
+    select n.queue, n.cause, rdq._count_holds(array_agg(h.held_by), array_agg(n.failing)) as holds
+    from (
+      select n.queue, n.cause, n.lane_id, sum(n.failing) as failing from on_page n where n.failing > 0 group by 1, 2, 3
+    ) n
+    cross join lateral rdq._hold_reason(n.queue, n.lane_id) h (held_by)
     group by 1, 2
   ),
   laned (queue, cause, lane_id, tasks) as (
@@ -355,10 +378,11 @@ begin
       cross join rdq._lane_name(t.id) w (whole)
       cross join rdq._clip(w.whole, 1024) n (lane)
     ),
-    rdq._count_holds(s.holds, s.weights), s.versions, d.first_at, d.last_at, rdq._is_growing(d.last_dead_at) is true,
+    coalesce(h.holds, '{}'), s.versions, d.first_at, d.last_at, rdq._is_growing(d.last_dead_at) is true,
     concat_ws(' ', s.failing + s.dead, s.cause, s.queue)
   from shown s
   join described d on (d.queue, d.cause) = (s.queue, s.cause)
+  left join held h on (h.queue, h.cause) = (s.queue, s.cause)
   left join in_lanes l on (l.queue, l.cause) = (s.queue, s.cause)
   left join (
     select m.queue, m.cause, min(m.pattern) as pattern, array_agg(m.fingerprint order by m.fingerprint) as prints from member m group by 1, 2
@@ -532,7 +556,9 @@ begin
     return null;
   end if;
   select jsonb_object_agg(m.fingerprint, m.cause), count(distinct m.cause) < count(*) into names, has_folded
-  from (select array_agg(r.fingerprint), array_agg(r.task_id) from rdq._retrying(jsonb_build_object('queue', queue)) r) r (prints, ids)
+  from (
+    select array_agg(r.fingerprint), array_agg(r.task_id) from rdq._retry_sample(jsonb_build_object('queue', queue)) r
+  ) r (prints, ids)
   cross join lateral rdq._members(queue collate "C", r.prints, r.ids, families => null) m;
   if not (unsampled and has_folded) then
     return names;

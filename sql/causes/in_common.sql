@@ -82,7 +82,7 @@ begin
     union all
     select d.task_id from rdq._newest_dead(rdq._redrivable(visible), patterns, 2500) d where (select count(*) from oldest) = 2500
     union all
-    select r.task_id from rdq._retrying(visible) r where not visible ?| rdq._keys_of_letters()
+    select r.task_id from rdq._retry_sample(visible) r where not visible ?| rdq._keys_of_letters()
   )) c;
 end
 $$;

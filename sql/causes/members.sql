@@ -22,7 +22,7 @@ begin
     from (
       select a.* from rdq._archived_fingerprints(queue) a where not coalesce(names ? a.fingerprint, false)
       union all
-      select r.fingerprint, r.task_id from rdq._retrying(jsonb_build_object('queue', queue)) r
+      select r.fingerprint, r.task_id from rdq._retry_sample(jsonb_build_object('queue', queue)) r
       where members = '{}' or exists (select from rdq.archived a where a.queue = _cause_members.queue collate "C")
     ) a;
     if members = '{}' then

@@ -244,9 +244,7 @@ begin
 end
 $$;
 
--- Returns the retrying tasks that match a filter, in the queues that the caller may see: all of them, or a stratified
--- sample of about 1,000. weight is how many tasks a row stands for. is_sample says that tasks which may have the same
--- cause were left out. message is not redacted yet.
+-- Returns the rows of _retry_sample() with what a list shows of each. message is not redacted yet.
 create or replace function rdq._retrying(filter jsonb)
 returns table (
   task_id uuid,
@@ -270,75 +268,117 @@ set enable_nestloop = on
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
+begin
+  return query
+  select
+    r.task_id, r.queue, r.handler, (select rdq._clip(t.lane, 1024) from rdq.task t where t.id = r.task_id),
+    r.fingerprint, a.error_class, r.error_type, left(a.message, 200),
+    case r.attempt_no when 1 then r.failed_at else rdq._failing_since(r.task_id, r.life, r.is_release) end,
+    r.failed_at, r.due_at, h.held_by, r.weight, r.is_sample
+  from rdq._retry_sample(filter) r
+  cross join lateral (
+    select a.error_class, a.message from rdq.attempt a
+    where (a.task_id, a.attempt_no) = (r.task_id, r.attempt_no) limit 1
+  ) a
+  cross join lateral rdq._hold_reason(r.queue, r.lane_id) h (held_by);
+end
+$$;
+
+-- Returns the retrying tasks that match a filter, in the queues that the caller may see: all of them, or a stratified
+-- sample of about 1,000. weight is how many tasks a row stands for. is_sample says that tasks which may have the same
+-- cause were left out. attempt_no is that of _causing_attempt().
+create or replace function rdq._retry_sample(filter jsonb)
+returns table (
+  task_id uuid, queue text, handler text, lane_id uuid, life integer, attempt_no integer, is_release boolean,
+  fingerprint text, error_type text, failed_at timestamptz, due_at timestamptz, weight double precision,
+  is_sample boolean
+)
+language plpgsql stable
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
 declare
   queues constant text[] := coalesce(
     rdq._queues_within(filter, rdq._queue_patterns('viewer')), array(select q.queue from rdq.queue q)
   );
-  conditions constant jsonb := rdq._live_filter(filter);
+  conditions constant jsonb := rdq._live_filter(filter) - 'queue';
+  has_conditions constant boolean := conditions <> '{}';
+  names_causes constant boolean := filter ?| '{fingerprint,fingerprints}';
 begin
   return query
-  with failed as materialized (
+  with ticket as materialized (
+    select d.* from rdq._sample_tickets(queues, filter ->> 'lane', rdq._most_tasks_looked_up()) d
+  ),
+  -- error_hash is the same for tasks that have failed in the very same way, as many do in an outage.
+  failed as materialized (
     select
-      d.*, t.handler, t.lane, a.error_type, dense_rank() over stratum as stratum,
-      count(*) over (partition by d.queue, t.handler, a.error_type, d.lane_id) as size
-    from (
-      select d.*, bool_or(d.weight <> 1) over (partition by d.queue) as is_sample
-      from rdq._sample_tickets(queues, filter ->> 'lane', 5000) d
-    ) d
+      d.*, t.handler, a.error_type, a.attempt_no, a.outcome, a.finished_at,
+      hash_record_extended(
+        row(a.message, a.stack, t.handler, a.error_type, a.outcome, a.detail ->> 'rdq_cause', a.queue), 0
+      ) as error_hash
+    from ticket d
     cross join lateral rdq._causing_attempt(d.task_id, d.life) a
-    cross join lateral (
-      select t.handler, rdq._clip(t.lane, 1024) as lane from rdq.task t where t.id = d.task_id limit 1
-    ) t
-    where rdq._matches(rdq._as_letter(d.task_id, d.queue, t.handler, d.life, d.lane_id, a), conditions, null)
-    window stratum as (order by d.queue, t.handler, a.error_type, d.lane_id)
+    cross join lateral (select t.handler from rdq.task t where t.id = d.task_id limit 1) t
+    where case when has_conditions
+      then rdq._matches(rdq._as_letter(d.task_id, d.queue, t.handler, d.life, d.lane_id, a), conditions, null)
+      else true
+    end
+  ),
+  stratum as materialized (
+    select f.queue, f.handler, f.error_type, f.lane_id, count(*) as size, sum(f.weight) as weight,
+      array_agg(f) as tasks
+    from failed f
+    where (select count(*) from failed) > rdq._most_tasks_drawn()
+    group by 1, 2, 3, 4
   ),
   share as materialized (
-    select rdq._most_share(array(select min(f.size) from failed f group by f.stratum), rdq._most_tasks_drawn()) as most
+    select rdq._most_share(array(select s.size from stratum s), rdq._most_tasks_drawn()) as most
   ),
-  -- A systematic sample: each task's chance of being drawn is added to a running sum, and a task is drawn where that
-  -- sum passes a whole number. So the weights of a stratum add up to its size, even if there are more strata than tasks
-  -- to draw.
   drawn as materialized (
-    select f.*
+    select f.*, 1::double precision as scale, false as is_thinned from failed f where not exists (select from stratum)
+    union all
+    -- A systematic sample: the chances of the strata are added to a running sum, and each gets a task for every whole
+    -- number that it passes. So it is fair even if there are more strata than tasks to draw. The weights of a handler
+    -- and an error type are then scaled to add up to what they were, which _most_retrying() relies on.
+    select
+      f.*, s.total / sum(f.weight / s.chance) over (partition by f.queue, f.handler, f.error_type) / s.chance,
+      s.is_thinned
     from (
       select
-        f.*, c.chance, bool_or(c.chance < 1) over (partition by f.queue, f.handler, f.error_type) as is_thinned,
-        0.5 + sum(c.chance) over (order by f.stratum, uuid_hash_extended(f.task_id, 1) rows unbounded preceding) as reached
-      from failed f
-      cross join lateral (select least((select s.most from share s) / f.size, 1) as chance) c
+        s.tasks, c.chance, bool_or(c.chance < 1) over family as is_thinned, sum(s.weight) over family as total,
+        0.5 + sum(c.chance * s.size) over earlier - c.chance * s.size as reached
+      from stratum s
+      cross join lateral (select least((select m.most from share m) / s.size, 1) as chance) c
+      window family as (partition by s.queue, s.handler, s.error_type),
+        earlier as (order by s.queue, s.handler, s.error_type, s.lane_id rows unbounded preceding)
+    ) s
+    cross join lateral (
+      select f.*
+      from unnest(s.tasks) f (
+        task_id uuid, queue text collate "C", lane_id uuid, due_at timestamptz, life integer, weight double precision,
+        handler text collate "C", error_type text collate "C", attempt_no integer, outcome text collate "C",
+        finished_at timestamptz, error_hash bigint
+      )
+      order by uuid_hash_extended(f.task_id, 1)
+      limit case when s.chance < 1 then floor(s.reached + s.chance * cardinality(s.tasks)) - floor(s.reached) end
     ) f
-    where f.chance = 1 or floor(f.reached) > floor(f.reached - f.chance)
-  ),
-  -- In an outage many tasks fail in the very same way, and one fingerprint does for all of them.
-  alike as materialized (
-    select
-      d.task_id, d.queue, d.handler, d.lane, d.lane_id, d.life, d.due_at, d.weight / d.chance as weight,
-      d.is_sample or d.is_thinned as is_sample, a::rdq.attempt as attempt, first_value(d.task_id) over same as model
-    from drawn d
-    cross join lateral rdq._causing_attempt(d.task_id, d.life) a
-    window same as (
-      partition by a.message collate "C", a.stack collate "C", d.handler, a.error_type, a.outcome,
-        a.detail ->> 'rdq_cause' collate "C", a.queue
-    )
   ),
   named as materialized (
-    select
-      d.task_id, d.queue, d.handler, d.lane, d.lane_id, d.life,
-      min(case when d.task_id = d.model then rdq._cause_of(d.handler, d.attempt, null) end)
-        over (partition by d.model) as fingerprint,
-      (d.attempt).error_class, coalesce((d.attempt).error_type, nullif((d.attempt).outcome, 'FAILED')) as error_type,
-      left((d.attempt).message, 200) as message, (d.attempt).finished_at, d.due_at, d.weight, d.is_sample,
-      (d.attempt).outcome = 'RELEASED' as is_release, (d.attempt).attempt_no
-    from alike d
+    select d.*, min((
+      select rdq._cause_of(d.handler, a, null) collate "C"
+      from rdq.attempt a
+      where (a.task_id, a.attempt_no) = (d.task_id, d.attempt_no)
+    )) filter (where d.place = 1) over (partition by d.error_hash) as fingerprint
+    from (select d.*, row_number() over (partition by d.error_hash) as place from drawn d) d
   )
   select
-    n.task_id, n.queue, n.handler, n.lane, n.fingerprint,
-    n.error_class, n.error_type, n.message,
-    case when n.attempt_no = 1 then n.finished_at else rdq._failing_since(n.task_id, n.life, n.is_release) end,
-    n.finished_at, n.due_at, h.held_by, n.weight, n.is_sample
+    n.task_id, n.queue, n.handler, n.lane_id, n.life, n.attempt_no, n.outcome = 'RELEASED', n.fingerprint,
+    coalesce(n.error_type, nullif(n.outcome, 'FAILED')), n.finished_at, n.due_at, n.weight * n.scale,
+    n.is_thinned or (n.queue in (select d.queue from ticket d where d.weight <> 1)) is true
   from named n
-  cross join lateral rdq._hold_reason(n.queue, n.lane_id) h (held_by)
-  where starts_with(n.fingerprint collate "C", coalesce(filter ->> 'fingerprint', ''))
+  where not names_causes or starts_with(n.fingerprint, coalesce(filter ->> 'fingerprint', ''))
     and (not filter ? 'fingerprints' or n.fingerprint = any (
       (select rdq._selected_fingerprints(filter, array_agg(n.fingerprint), array_agg(n.task_id)) from named n)::text[]
     ));

@@ -23,25 +23,27 @@ begin
     return;
   end if;
   return query
-  with ranked as materialized (
-    select q.queue, d.*
+  with stratum as materialized (
+    select q.queue, s.*
     from unnest(queues) q (queue)
-    -- Each queue is sorted by itself, so that the sorts fit into memory.
     cross join lateral (
-      select d.*, row_number() over stratum as place, count(*) over stratum as size
+      select count(*) as size, array_agg(d) as tickets
       from rdq._read_tickets(q.queue, rdq._lane_id(q.queue, lane)) d
-      window stratum as (
-        partition by uuid_hash(d.lane_id) & 63, d.due_at > soon, d.due_at > late, d.weight
-        order by uuid_hash(d.task_id) rows between unbounded preceding and unbounded following
-      )
-    ) d
+      group by uuid_hash(d.lane_id) & 63, d.due_at > soon, d.due_at > late, d.weight
+    ) s
   ),
   share as materialized (
-    select ceil(rdq._most_share(array(select r.size from ranked r where r.place = 1), most)) as most
+    select ceil(rdq._most_share(array(select s.size from stratum s), most)) as most
   )
-  select r.task_id, r.queue, r.lane_id, r.due_at, r.life, r.weight * greatest(r.size / s.most, 1)
-  from share s
-  join ranked r on r.place <= s.most;
+  select d.task_id, s.queue, d.lane_id, d.due_at, d.life, d.weight * greatest(s.size / m.most, 1)
+  from share m
+  cross join stratum s
+  cross join lateral (
+    select d.*
+    from unnest(s.tickets) d (task_id uuid, lane_id uuid, due_at timestamptz, life integer, weight double precision)
+    order by uuid_hash(d.task_id)
+    limit m.most
+  ) d;
 end
 $$;
 
@@ -165,8 +167,8 @@ begin
 end
 $$;
 
--- Returns the most tasks that the weights of _retrying() can add up to in a queue. That is infinity if it may draw a
--- sample, whose estimate can be too high.
+-- Returns the most tasks that the weights of _retry_sample() can add up to in a queue. That is infinity if it may look
+-- up only a sample, whose estimate can be too high.
 create or replace function rdq._most_retrying(queue text) returns double precision
 language plpgsql stable
 set enable_seqscan = off
@@ -178,7 +180,7 @@ as $$
 begin
   return (
     select case
-      when count(*) > rdq._most_tickets_read() or count(*) filter (where d.has_history) > rdq._most_tasks_drawn()
+      when count(*) > rdq._most_tickets_read() or count(*) filter (where d.has_history) > rdq._most_tasks_looked_up()
       then 'infinity' else count(*) filter (where d.has_history)::double precision
     end
     from (
@@ -221,6 +223,11 @@ $$;
 create or replace function rdq._most_tickets_read() returns integer
 language sql immutable
 return 10000;
+
+-- Returns up to how many tickets have their last attempt looked up without a sample.
+create or replace function rdq._most_tasks_looked_up() returns integer
+language sql immutable
+return 5000;
 
 -- Returns up to how many retrying tasks get a fingerprint without a sample.
 create or replace function rdq._most_tasks_drawn() returns integer

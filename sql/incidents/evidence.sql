@@ -69,9 +69,9 @@ begin
       from letter l
       where l.queue = name and l.reason <> 'CANCELLED' and (narrowing = '{}' or rdq._matches(l, narrowing, null))
       union all
-      select r.task_id, rdq._destination(name, (select d.lane_id from rdq.due d where d.task_id = r.task_id), r.handler), r.fingerprint,
-        r.failed_at, 0, r.weight, r.is_sample
-      from rdq._retrying(filter || jsonb_build_object('queue', name)) r
+      select r.task_id, rdq._destination(name, r.lane_id, r.handler), r.fingerprint, r.failed_at, 0, r.weight,
+        r.is_sample
+      from rdq._retry_sample(filter || jsonb_build_object('queue', name)) r
       where not filter ?| rdq._keys_of_letters() and not rdq._is_out(r.task_id)
     ),
     newest as materialized (

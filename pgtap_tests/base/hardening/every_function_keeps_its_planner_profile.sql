@@ -28,7 +28,7 @@ from (
       _failing_runners _failures_again _first_tasks _fold _go_on_without _clogged _incident_is_paused
       _left_out_in_words _lock_tasks _long_attempts _may_have_input_literal _move_death_counts _next_round _note_late
       _note_retraction _observations _places_of_snoozes _pressure _put_off _recall _recall_sent _recall_stopped
-      _receive _record_successes _recover_until _redriven_since _regroup_page _remove_tasks _retrying
+      _receive _record_successes _recover_until _redriven_since _regroup_page _remove_tasks _retry_sample _retrying
       _return_to_places _send_again _send_outbox _sent_before _sort_out _spare _suspicions _take_out _take_sent _tell_halt
       _type_uses _warn_of_missing_lanes _warn_of_unknown_handlers _with_parked _within_bytes _workers_of _yet_to_send
       _expired_among _send_held_events _most_of_one_handler _doctor_attempts
