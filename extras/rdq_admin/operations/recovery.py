@@ -1,7 +1,7 @@
 """How a cause stands, and its recovery: the calls of the command line and the server."""
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from rdq_admin.operations.statements import Arguments, Statement, call, filtered
@@ -73,6 +73,14 @@ def _for_each(causes: Sequence[Mapping[str, Any]], lane: object, function: str) 
     ]
     text = f"select c.place, f.* from {_CAUSES}, {function} f"
     return Statement(text, {"causes": json.dumps(rows), "lane": lane})
+
+
+def failing_runners(queues: Iterable[str]) -> Statement:
+    """Return the runners that fail where others succeed. It reads no other queue than these."""
+    # Through rdq.queues, so that a queue that has been dropped is no error.
+    known = "select queue from rdq.queues where queue = any (%(queues)s::text[]) order by queue"
+    text = f"select f.* from ({known}) q, rdq.failing_runners(q.queue) f"
+    return Statement(text, {"queues": sorted(set(queues))}, "failing_runners")
 
 
 def standing(filters: Arguments, max_rows: int) -> Statement:

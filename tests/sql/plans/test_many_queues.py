@@ -1,8 +1,10 @@
 """Beside many queues and lanes, a short list and a tick do their slow work for only a few."""
 
 import pytest
+from psycopg import ClientCursor
 
 from bench import estate
+from rdq_admin.operations import recovery
 from tests.conftest import Connection
 from tests.support import pages
 
@@ -85,7 +87,7 @@ def test_pages_of_causes_skip_small_queues_and_miss_nothing(
         after = paged[-1][0]
 
     assert paged == everything
-    assert calls(db, "_retrying", "select rdq.causes(max_rows => 1)") <= 3
+    assert calls(db, "_retry_sample", "select rdq.causes(max_rows => 1)") <= 3
     assert calls(db, "_members", "select rdq.causes(max_rows => 1)") <= 2
 
 
@@ -101,6 +103,41 @@ def retry_in_queues(db: Connection, queues: int, tasks: int) -> None:
         " from rdq.claim(null, 'w', %s)",
         [queues * tasks],
     )
+
+
+def test_a_queue_too_large_for_one_sample_is_skipped_if_it_cannot_reach_the_page(
+    db: Connection,
+) -> None:
+    for queue, tasks in (("large", 1_500), ("small", 1_100), ("smallest", 1_050)):
+        db.execute("select rdq.create_queue(%s)", [queue])
+        db.execute(
+            "select rdq.submit(%s, 'h', 'x', lane => 'l' || n * n %% 701, error => %s)"
+            " from generate_series(1, %s) n",
+            [queue, '{"class": "TRANSIENT"}', tasks],
+        )
+    largest = "select queue, failing, exact from rdq.causes(max_rows => 1)"
+    assert db.execute(largest).fetchall() == [("large", 1_500, False)]
+    assert calls(db, "_retry_sample", largest) == 1
+
+
+def test_only_the_causes_on_a_page_have_their_first_failures_looked_up(db: Connection) -> None:
+    retry_in_queues(db, queues=1, tasks=3)
+    db.execute("select rdq.retry_now(task_id) from rdq.due")
+    db.execute(
+        "select rdq.fail(task_id, claim_token, case when n = 1 then 'Rare' else 'Down' end,"
+        " error_class => 'TRANSIENT')"
+        " from (select *, row_number() over () as n from rdq.claim(null, 'w', 3)) c"
+    )
+    first = "select error_type, first_failed_at < last_failed_at from rdq.causes(max_rows => 1)"
+    assert db.execute(first).fetchall() == [("Down", True)]
+    assert calls(db, "_failing_since", first) == 2
+
+
+def test_runners_are_judged_only_in_the_queues_of_a_list(db: Connection) -> None:
+    retry_in_queues(db, queues=4, tasks=1)
+    statement = recovery.failing_runners(["q2", "q2", "dropped"])
+    text = ClientCursor(db).mogrify(statement.text.encode(), statement.arguments)
+    assert calls(db, "_failing_runners", text) == 1
 
 
 def test_tasks_that_fail_alike_share_one_fingerprint(db: Connection) -> None:

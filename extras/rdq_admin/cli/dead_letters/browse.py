@@ -154,8 +154,7 @@ def _groups(
         output.table(rows, GROUP_COLUMNS, session.now)
         if output.is_table and not output.node:
             show_contents(output, rows, err=True)
-            fingerprints = (row["fingerprint"] for row in rows)
-            mention_failing_runners(session, output, filters.get("queue"), fingerprints)
+            mention_failing_runners(session, output, rows)
         mention_redaction(session, output, filters, rows)
         output.offer_more(rows, limit)
         if not after:

@@ -77,8 +77,7 @@ def causes(
     mention_redaction(session, output, which, rows)
     if output.is_table and rows:
         _explain(session, output, rows, filter_.get("lane"))
-    fingerprints = (each for row in rows for each in row["fingerprints"])
-    mention_failing_runners(session, output, filter_.get("queue"), fingerprints)
+    mention_failing_runners(session, output, rows)
     output.offer_more(rows, limit)
 
 

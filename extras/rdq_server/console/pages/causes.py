@@ -6,6 +6,7 @@ from typing import Any, Final
 from starlette.responses import RedirectResponse, Response
 
 from rdq_admin.operations import queries
+from rdq_admin.operations.recovery import failing_runners
 from rdq_admin.operations.statements import call, filtered, query
 from rdq_admin.operations.wording.answers import error_title
 from rdq_server.console import charts, samples
@@ -161,11 +162,10 @@ async def _in_common(page: Page, filters: Row, queues: list[str]) -> list[Row]:
 
 async def _to_blame(page: Page, members: Row, queues: list[str]) -> list[Row]:
     """Return the runners that fail with this cause where others succeed."""
-    statement = query("failing_runners", queue=None if queues[1:] else queues[0])
-    found = await unless_slow(page.counted(statement))
+    found = await unless_slow(page.counted(failing_runners(queues)))
     fingerprints = set(members.get("fingerprints") or [members["fingerprint"]])
     rows = found.rows if found else []
-    return [r for r in rows if r["queue"] in queues and fingerprints & set(r["fingerprints"])]
+    return [r for r in rows if fingerprints & set(r["fingerprints"])]
 
 
 async def _failing(page: Page, filters: Row) -> Row:
