@@ -71,7 +71,7 @@ class TaskOptions(TypedDict, total=False):
       ``on_version_mismatch`` decides whether another version may run it.
     - `error`: the failure because of which the application submits the task: an exception, or an
       object as ``rdq.submit`` takes it. It becomes attempt 1 in the history, but does not count
-      against `max_attempts`. A `Snooze` is no failure, and only delays the task.
+      against a `max_attempts` above 1. A `Snooze` is no failure, and only delays the task.
     - `task_id`: your own id. A second submit with the same id and queue changes nothing and returns
       the id, so you can repeat a submit if you do not know whether it was committed. With another
       handler or payload, the database refuses it (RD011).

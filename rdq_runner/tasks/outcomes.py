@@ -171,7 +171,8 @@ class Snooze(Exception):
 
     It is no failure, so it costs no attempt, and neither ``errors`` nor the queue's rules apply.
     The task keeps its id, its dedupe key and its place in a strict lane. It becomes a dead letter
-    if it would wait beyond its deadline, or snoozes more than 1,000 times since its last redrive.
+    if it would wait beyond its deadline, or snoozes more than 1,000 times since its last redrive or
+    progress.
 
     A transactional handler's writes are rolled back. The hooks of `Handlers.around` see the
     exception, and those of `Handlers.after` hear only of a death. In a guard, or in the first call

@@ -37,8 +37,11 @@ begin
   returning n.* into before;
   if before.noted_at is null and cardinality(rdq._versions_of_cause(before.queue, before.fingerprint)) = 0 then
     raise sqlstate 'RD003' using
-      message = format('queue "%s" has no cause %s', queue, fingerprint),
-      hint = format('To see its causes: select * from rdq.causes where queue = %L;', queue);
+      message = format('no task of queue "%s" has died with the fingerprint %s', queue, fingerprint),
+      hint = format(
+        'A cause whose message has <*> takes a note for each of its fingerprints. '
+        'To see the causes: select * from rdq.causes where queue = %L;', queue
+      );
   end if;
   after := before;
   after.ticket_url := nullif(coalesce(ticket_url collate "C", before.ticket_url), '');
