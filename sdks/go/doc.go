@@ -24,5 +24,5 @@ package rdq
 // Version is the version of rdq that this package belongs to.
 const Version = "0.8.0"
 
-// The rdq.revision() of this SDK, which a worker needs at its start. Every higher one serves it too.
+// The rdq.revision() of this SDK, which a worker needs at its start.
 const neededRevision = 45

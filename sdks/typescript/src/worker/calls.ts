@@ -12,7 +12,7 @@ import type { Row, Session } from "./session.js";
 import { LONGEST_TIMER_MS, type Settings } from "./settings.js";
 
 const VERSION = "ts 0.8.0";
-/** The `rdq.revision()` of this SDK, which a worker needs at its start. Every higher one serves it too. */
+/** The `rdq.revision()` of this SDK, which a worker needs at its start. */
 const NEEDED_REVISION = 45;
 
 // A report must not wait for a lock, because claims would have to wait with it.

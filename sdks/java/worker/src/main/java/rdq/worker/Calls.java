@@ -31,7 +31,7 @@ import rdq.worker.Observer.Verdict;
 final class Calls {
   private static final Logger LOG = LoggerFactory.getLogger(Worker.class);
   private static final String VERSION = "java " + Objects.toString(Calls.class.getPackage().getImplementationVersion(), "SDK");
-  /** The {@code rdq.revision()} of this SDK, which a worker needs at its start. Every higher one serves it too. */
+  /** The {@code rdq.revision()} of this SDK, which a worker needs at its start. */
   private static final int NEEDED_REVISION = 45;
 
   /** Takes ids, tokens, tokens. A report must not wait for a lock, because claims would have to wait with it. */
