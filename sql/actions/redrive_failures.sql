@@ -72,8 +72,10 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   began_at constant timestamptz := (select r.began_at from rdq.run r where r.run_id = redrive_id);
-  whole_in constant jsonb := rdq._whole_in();
 begin
+  if retrying is null and max_dead = 0 then
+    return '[]';
+  end if;
   return (
     with task as (
       select r.task_id, o.life, null::text as reason, null::text as fingerprint
@@ -92,7 +94,7 @@ begin
       select
         k.task_id, k.reason is not null as dead, coalesce(k.fingerprint, c.fingerprint) collate "C" as fingerprint,
         coalesce((latest.attempt).error_type, nullif((latest.attempt).outcome, 'FAILED'), k.reason) collate "C" as error_type,
-        rdq._shown_message(left((latest.attempt).message, 200), t.queue, whole_in) collate "C" as message,
+        left((latest.attempt).message, 200) as message, t.queue,
         c.fingerprint = rdq._cause_of(t.handler, earlier.attempt, k.reason) or (
           ((latest.attempt).stack is null) <> ((earlier.attempt).stack is null)
           and (latest.attempt).error_type = (earlier.attempt).error_type
@@ -116,13 +118,19 @@ begin
         from rdq._fatal_attempt(t.sent_id, k.reason, before_life => k.life, before_time => began_at) a
       ) earlier on true
       cross join lateral (select rdq._cause_of(t.handler, latest.attempt, k.reason) offset 0) c (fingerprint)
+    ),
+    -- What _whole_in() says of these queues. That function reads all queues, and a list would call it for each run.
+    whole (queues) as materialized (
+      select coalesce(jsonb_object_agg(q.queue, true) filter (where rdq._sees_whole_payloads(q.queue)), '{}')
+      from (select distinct f.queue from failure f) q
     )
     select coalesce(jsonb_agg(to_jsonb(g) order by g.count desc, g.fingerprint, g.dead, g.same_cause), '[]')
     from (
       select
-        f.fingerprint, f.error_type, min(f.message) as message, f.dead, f.same_cause, count(*) as count,
-        array_agg(f.task_id order by f.task_id) as task_ids
+        f.fingerprint, f.error_type, min(rdq._shown_message(f.message, f.queue, w.queues) collate "C") as message,
+        f.dead, f.same_cause, count(*) as count, array_agg(f.task_id order by f.task_id) as task_ids
       from failure f
+      cross join whole w
       group by f.fingerprint, f.error_type, f.dead, f.same_cause
     ) g
   );
@@ -170,16 +178,21 @@ as $$
 declare
   patterns constant text[] := rdq._queue_patterns('viewer');
   cause constant text collate "C" := rdq._only_fingerprint(filter);
-  whole_in constant jsonb := rdq._whole_in();
-  narrowed constant jsonb := jsonb_strip_nulls(jsonb_build_object(
-    'queue', filter ->> 'queue', 'lane', filter ->> 'lane', 'message', filter ->> 'message', 'whole_in', whole_in
-  ));
+  narrowed jsonb;
 begin
-  return case when filter ?| '{fingerprint,cause}' then coalesce(
+  if (filter ?| '{fingerprint,cause}') is not true then
+    return null;
+  end if;
+  narrowed := jsonb_strip_nulls(jsonb_build_object(
+    'queue', filter ->> 'queue', 'lane', filter ->> 'lane', 'message', filter ->> 'message',
+    -- _whole_in() reads all queues, and _matches() needs it only for a message.
+    'whole_in', case when filter ? 'message' then rdq._whole_in() end
+  ));
+  return coalesce(
     (
       select concat(
         coalesce(d.error_type, d.reason), ' in ', d.handler,
-        ': ' || nullif(rdq._one_line(rdq._shown_message(d.message, d.queue, whole_in)), '')
+        ': ' || nullif(rdq._one_line(rdq._shown_message(d.message, d.queue)), '')
       )
       from rdq._newest_of_cause(cause, 'infinity', 100) d
       where rdq._matches(d, narrowed, patterns)
@@ -192,7 +205,7 @@ begin
       cross join lateral rdq._counts_of_cause(q.queue, f.member, '-infinity') c
       limit 1
     )
-  ) end;
+  );
 end
 $$;
 

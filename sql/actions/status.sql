@@ -186,13 +186,17 @@ language plpgsql stable
 -- Runs with the planner settings of run_status().
 as $$
 declare
-  is_any_queue_held constant boolean := exists (select from rdq.queue q where rdq._queue_block(q) is not null);
   causes text[] := array(
     select w.cause
     from (select o.task_id from rdq.redriven o where o.redrive_id = run.run_id and o.outcome is null limit 200) o
     cross join lateral (select w.cause from rdq._waiting_causes(o.task_id) w limit 1) w
-    where (is_any_queue_held or (select d.lane_id from rdq.due d where d.task_id = o.task_id) is not null)
-      and w.cause not in ('ready', 'scheduled', 'backoff', 'locked')
+    -- Only a task in a lane, or in a queue that is paused or full, can be held up.
+    where (
+      select d.lane_id is not null or rdq._queue_block(q) is not null
+      from rdq.due d
+      join rdq.queue q on q.queue = d.queue
+      where d.task_id = o.task_id
+    ) and w.cause not in ('ready', 'scheduled', 'backoff', 'locked')
   );
 begin
   if causes = '{}' and run.verb = 'redrive' and run.state = 'RUNNING' then
