@@ -40,25 +40,10 @@ begin
   perform rdq._require('viewer', queue), rdq._check_named_lane(queue, lane);
   settings := rdq._queue(queue);
   return query
-  select
-    (select count(*) from rdq._running(settings.queue, its_id, moment)),
-    w.waiting,
-    case settings.lane_order when 'strict' then (select h.task_id from rdq._head_of(settings, its_id) h) else w.oldest_id end,
-    (select t.at from rdq.turn t where t.lane_id = its_id order by t.at limit 1),
-    coalesce(b.blocked_by, rdq._queue_block(settings)), g.open_until, b.until,
-    case
-      when g.open_until > moment then 'OPEN'
-      when rdq._is_half_open(g, moment) then case when g.open_until is null then 'RAMPING' else 'PROBING' end
-      when settings.breaker is not null then 'CLOSED'
-    end,
-    w.oldest_due_at,
-    (select count(*) from (select from rdq.dead x where x.lane_id = its_id limit 1000) x),
-    r.max_running, r.per_second, r.burst, r.quantum, r.weight, case when b.blocked_by = 'paused' then r.pause_reason end,
-    coalesce((select rdq._own_settings(o) - '{paused_until,pause_reason}'::text[] from rdq.lane o where o.lane_id = its_id), '{}')
-  from rdq._lane_settings(settings, its_id) r
-  cross join rdq._lane_block(settings, its_id) b
-  cross join rdq._lane_backlog(its_id) w
-  left join rdq.gate g on g.lane_id = its_id;
+  select s.*
+  from rdq._lane_block(settings, its_id) b
+  left join rdq._gate_of(its_id) g on true
+  cross join lateral rdq._status_of_lane(settings, its_id, g.gate, b.blocked_by, b.until, moment) s;
 end
 $$;
 
@@ -84,17 +69,10 @@ begin
   perform rdq._require('viewer', queue), rdq._check_named_lane(queue, lane);
   settings := rdq._queue(queue);
   return query
-  select
-    rdq._decide_lane_state(
-      settings, b.blocked_by, g, moment, succeeded_at => a.succeeded_at,
-      is_known => a.attempts > 0 or rdq._lane_name(its_id) is not null
-        or (select true from rdq.lane o where o.lane_id = its_id) is not null,
-      is_failing => rdq._is_failing(settings.queue, a.attempts, a.failed)
-    ),
-    a.attempts, a.failed, a.error_type
+  select h.*
   from rdq._lane_block(settings, its_id) b
-  cross join rdq._last_attempts(settings, its_id) a
-  left join rdq.gate g on g.lane_id = its_id;
+  left join rdq._gate_of(its_id) g on true
+  cross join lateral rdq._health_of_lane(settings, its_id, g.gate, b.blocked_by, moment) h;
 end
 $$;
 
@@ -118,6 +96,60 @@ with the oldest. `failed` counts those that did not succeed, whatever their clas
 
 Errors: RD001, RD002, RD007.';
 
+-- Returns the row of lane_status(). block and until are those of _lane_block().
+create or replace function rdq._status_of_lane(
+  settings rdq.queue, its_id uuid, gate rdq.gate, block text, until timestamptz, moment timestamptz
+) returns table (
+  running bigint, waiting bigint, head_task_id uuid, next_turn_at timestamptz, blocked_by text, open_until timestamptz,
+  blocked_until timestamptz, breaker text, oldest_due_at timestamptz, dead bigint, max_running integer,
+  per_second double precision, burst integer, quantum integer, weight integer, pause_reason text, own_settings jsonb
+)
+language sql stable
+-- The planner inlines this function into the calling query.
+as $$
+  select
+    (select count(*) from rdq._running(settings.queue, its_id, moment)),
+    w.waiting,
+    case settings.lane_order
+      when 'strict' then (select h.task_id from rdq._head_of(settings, its_id) h)
+      else (select d.task_id from rdq.due d where d.lane_id = its_id order by d.due_at limit 1)
+    end,
+    (select t.at from rdq.turn t where t.lane_id = its_id order by t.at limit 1),
+    coalesce(block, rdq._queue_block(settings)), gate.open_until, until,
+    case
+      when gate.open_until > moment then 'OPEN'
+      when rdq._is_half_open(gate, moment) then case when gate.open_until is null then 'RAMPING' else 'PROBING' end
+      when settings.breaker is not null then 'CLOSED'
+    end,
+    w.oldest_due_at,
+    (select count(*) from (select from rdq.dead x where x.lane_id = its_id limit 1000) x),
+    r.max_running, r.per_second, r.burst, r.quantum, r.weight, case when block = 'paused' then r.pause_reason end,
+    coalesce(
+      (select rdq._own_settings(o) - '{paused_until,pause_reason}'::text[] from rdq.lane o where o.lane_id = its_id),
+      '{}'
+    )
+  from rdq._lane_settings(settings, its_id) r
+  cross join rdq._lane_waiting(its_id) w
+$$;
+
+-- Returns the row of lane_health(). blocked_by is that of _lane_block().
+create or replace function rdq._health_of_lane(
+  settings rdq.queue, its_id uuid, gate rdq.gate, blocked_by text, moment timestamptz
+) returns table (state text, attempts bigint, failed bigint, error_type text)
+language sql stable
+-- The planner inlines this function into the calling query.
+as $$
+  select
+    rdq._decide_lane_state(
+      settings, blocked_by, gate, moment, succeeded_at => a.succeeded_at,
+      is_known => a.attempts > 0 or rdq._lane_name(its_id) is not null
+        or (select true from rdq.lane o where o.lane_id = its_id) is not null,
+      is_failing => rdq._is_failing(settings.queue, a.attempts, a.failed)
+    ),
+    a.attempts, a.failed, a.error_type
+  from rdq._last_attempts(settings, its_id) a
+$$;
+
 -- Decides the state of lane_health(). blocked_by is that of _lane_block(), and succeeded_at that of _last_attempts().
 create or replace function rdq._decide_lane_state(
   settings rdq.queue, blocked_by text, gate rdq.gate, moment timestamptz, is_known boolean, is_failing boolean,
@@ -138,19 +170,13 @@ return case
   )
 end;
 
--- Returns one row with the waiting tasks of a lane, counted up to 1000, and the one that is due first.
-create or replace function rdq._lane_backlog(lane_id uuid)
-returns table (waiting bigint, oldest_id uuid, oldest_due_at timestamptz)
+-- Returns one row with the waiting tasks of a lane, counted up to 1000, and when the first of them is due.
+create or replace function rdq._lane_waiting(lane_id uuid) returns table (waiting bigint, oldest_due_at timestamptz)
 language sql stable
--- The planner inlines this function into the calling query. Reads the index due_by_seq and due_by_lane.
+-- The planner inlines this function into the calling query. Reads only the index due_by_lane.
 as $$
-  select
-    (select count(*) from (select from rdq.due d where d.lane_id = _lane_backlog.lane_id order by d.seq limit 1000) d),
-    o.task_id, o.due_at
-  from (select) one
-  left join (
-    select d.task_id, d.due_at from rdq.due d where d.lane_id = _lane_backlog.lane_id order by d.due_at limit 1
-  ) o on true
+  select count(*), min(d.due_at)
+  from (select d.due_at from rdq.due d where d.lane_id = _lane_waiting.lane_id order by d.due_at limit 1000) d
 $$;
 
 -- Tells whether a lane is failing: more than half of its last attempts have failed. Never in a queue that sends its
@@ -199,16 +225,14 @@ begin
   end if;
   return query
   select n.lane
-  from rdq._lanes_in_use(rdq._queue(queue), only_stopped => false) l
+  from rdq._lanes_in_use(rdq._queue(queue)) l
   cross join lateral (select coalesce(l.lane, rdq._lane_name(l.lane_id)) offset 0) n (lane)
   where n.lane is not null;
 end
 $$;
 
 -- Returns the lanes of a queue that are in use or need attention. lane is null where only _lane_name() knows it.
--- With only_stopped, it returns just those that a dead letter or a breaker may have stopped, and visits no other.
-create or replace function rdq._lanes_in_use(settings rdq.queue, only_stopped boolean)
-returns table (lane_id uuid, lane text)
+create or replace function rdq._lanes_in_use(settings rdq.queue) returns table (lane_id uuid, lane text)
 language plpgsql stable
 -- Runs with the planner settings of its callers.
 as $$
@@ -219,15 +243,10 @@ begin
     select g.lane_id, g.lane from rdq.gate g
     where g.queue = settings.queue and g.open_until is not null and g.lane is not null
     union all select unnest(rdq._lanes_with('blocking', settings.queue)), null where rdq._waits_for_dead(settings)
-    union all
-    select o.*
-    from (
-      select o.lane_id, o.lane from rdq.lane o where o.queue = settings.queue
-      union all select unnest(rdq._pending_lanes(settings.queue, most => null)), null
-      union all select l.lane_id, null from rdq.lease l where l.queue = settings.queue and l.lane_id is not null
-      union all select unnest(rdq._dying_lanes(settings)), null
-    ) o
-    where not only_stopped
+    union all select o.lane_id, o.lane from rdq.lane o where o.queue = settings.queue
+    union all select unnest(rdq._pending_lanes(settings.queue, most => null)), null
+    union all select l.lane_id, null from rdq.lease l where l.queue = settings.queue and l.lane_id is not null
+    union all select unnest(rdq._dying_lanes(settings)), null
   ) l
   group by l.lane_id;
 end

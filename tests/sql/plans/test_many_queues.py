@@ -33,7 +33,7 @@ def test_the_worst_lane_costs_less_than_half_of_all(db: Connection) -> None:
     with pages.counted(db) as every:
         db.execute("select rdq.lane_list(max_rows => 300)")
     assert one.pages < every.pages / 2
-    assert calls(db, "lane_status", "select rdq.lane_list(max_rows => 3)") == 3
+    assert calls(db, "_queue_patterns", "select rdq.lane_list(max_rows => 300)") == 2
 
 
 def test_stopped_lanes_that_fill_the_list_spare_the_others(db: Connection) -> None:
