@@ -63,6 +63,8 @@ declare
   long_ago constant timestamptz := statement_timestamp() - interval '5 minutes';
   times_usual constant integer := 10;
   compared constant integer := 500;
+  -- So many successes of a handler tell how long it usually takes.
+  enough constant integer := 5;
   -- Snoozes are looked for only among the first so many attempts of a task, which may have a thousand.
   first_attempts constant integer := 10;
 begin
@@ -81,53 +83,87 @@ begin
     where quiet.since < long_ago
   ),
   latest as materialized (
-    select s.* from rdq._successes_around(settings.queue, 'infinity', compared, 0) s where exists (select from old)
+    select s.* from rdq._nearest_successes(settings.queue, 'infinity', compared, 0) s where exists (select from old)
   ),
-  -- The longest success of each handler. While a handler hangs, the latest successes may all be of other handlers. So
-  -- unless they are all that the queue has, those before the oldest attempt began count too.
-  history as materialized (
-    select s.handler, cardinality(array_agg(distinct s.task_id)) as successes,
-      max(s.finished_at - s.started_at) as longest, array_agg(distinct s.task_id) as task_ids
+  -- While a handler hangs, the latest successes may all be of other handlers. So unless they are all that the queue
+  -- has, those before the oldest attempt began count too.
+  success as materialized (
+    select s.task_id, max(s.attempt_no) as attempt_no, max(s.finished_at - s.started_at) as took
     from (
       select l.* from latest l
       union all
-      select s.* from rdq._successes_around(settings.queue, (select min(o.claimed_at) from old o), compared, 0) s
+      select s.* from rdq._nearest_successes(settings.queue, (select min(o.claimed_at) from old o), compared, 0) s
       where (select count(*) from latest) = compared
     ) s
-    group by s.handler
+    group by s.task_id
   ),
-  -- The longest attempt of each handler that ended in a snooze. It is looked up, in attempt_pkey, only for handlers
-  -- whose attempts would otherwise count as too long.
-  snoozed as materialized (
-    select o.handler, max(a.finished_at - a.started_at) as longest
+  -- Looking up a handler is what takes time. PostgreSQL computes this only as far as "history" reads it.
+  longest_first as materialized (
+    select (select t.handler from rdq.task t where t.id = s.task_id) as handler, s.took
+    from (select s.* from success s order by s.took desc nulls last offset 0) s
+  ),
+  history as materialized (
+    select o.*, h.*
     from (
       select o.handler, array_agg(o.task_id) as task_ids, max(o.quiet_for) as quiet_for
       from old o group by o.handler
     ) o
-    left join history h on h.handler = o.handler
-    cross join unnest(
-      case when (o.quiet_for <= times_usual * h.longest) is not true then o.task_ids || h.task_ids end
-    ) t (id)
+    cross join lateral (
+      select count(*) = enough as is_known, max(s.took) as longest
+      from (select s.took from longest_first s where s.handler = o.handler limit enough) s
+    ) h
+  ),
+  -- A task that has succeeded at its first attempt has never snoozed.
+  repeated as materialized (
+    select s.task_id, (select t.handler from rdq.task t where t.id = s.task_id) as handler
+    from success s
+    where s.attempt_no > 1
+  ),
+  -- The longest attempt of each handler that ended in a snooze. It is looked up, in attempt_pkey, only for handlers
+  -- whose attempts would otherwise count as too long.
+  snoozed as materialized (
+    select h.handler, max(a.finished_at - a.started_at) as longest
+    from history h
+    cross join unnest(case when (h.quiet_for <= times_usual * h.longest) is not true
+      then h.task_ids || array(select r.task_id from repeated r where r.handler = h.handler)
+    end) t (id)
     cross join lateral (
       select a.* from rdq.attempt a where a.task_id = t.id and a.attempt_no <= first_attempts offset 0
     ) a
     where rdq._is_snooze(a.outcome, a.error_type)
-    group by o.handler
+    group by h.handler
   )
   select
-    o.task_id, o.handler, o.runner, statement_timestamp() - o.claimed_at, case when h.successes >= 5 then h.longest end,
-    coalesce(h.successes, 0) >= 5 or o.quiet_for > greatest(interval '1 day', settings.handler_timeout)
+    o.task_id, o.handler, o.runner, statement_timestamp() - o.claimed_at, case when h.is_known then h.longest end,
+    h.is_known or o.quiet_for > greatest(interval '1 day', settings.handler_timeout)
   from old o
-  left join history h on h.handler = o.handler
+  join history h on h.handler = o.handler
   left join snoozed s on s.handler = o.handler
   where (o.quiet_for <= times_usual * greatest(h.longest, s.longest)) is not true;
 end
 $$;
 
--- Returns the successes of a queue that are nearest to a moment: the last "earlier" ones up to it, and the first
--- "later" ones after it.
+-- Returns the rows of _nearest_successes(), with their handlers.
 create or replace function rdq._successes_around(queue text, moment timestamptz, earlier integer, later integer)
 returns table (task_id uuid, handler text, runner text, started_at timestamptz, finished_at timestamptz)
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  return query
+  select s.task_id, (select t.handler from rdq.task t where t.id = s.task_id), s.runner, s.started_at, s.finished_at
+  from rdq._nearest_successes(queue, moment, earlier, later) s;
+end
+$$;
+
+-- Returns the successes of a queue that are nearest to a moment: the last "earlier" ones up to it, and the first
+-- "later" ones after it.
+create or replace function rdq._nearest_successes(queue text, moment timestamptz, earlier integer, later integer)
+returns table (task_id uuid, attempt_no integer, runner text, started_at timestamptz, finished_at timestamptz)
 language plpgsql stable
 set enable_seqscan = off
 set enable_bitmapscan = off
@@ -139,9 +175,9 @@ begin
   -- Reads the index attempt_by_success in both directions.
   return query
   with success as not materialized (
-    select a.* from rdq.attempt a where a.queue = _successes_around.queue collate "C" and a.outcome = 'SUCCEEDED'
+    select a.* from rdq.attempt a where a.queue = _nearest_successes.queue collate "C" and a.outcome = 'SUCCEEDED'
   )
-  select a.task_id, (select t.handler from rdq.task t where t.id = a.task_id), a.runner, a.started_at, a.finished_at
+  select a.task_id, a.attempt_no, a.runner, a.started_at, a.finished_at
   from (
     (select s.* from success s where s.finished_at <= moment order by s.finished_at desc limit earlier)
     union all
