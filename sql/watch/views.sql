@@ -160,7 +160,8 @@ select
   (a.counts).retrying_estimated,
   (a.counts).succeeded_per_minute
 from rdq.queue q
-join rdq._queue_counts c on c.queue = q.queue
+-- With "offset 0", each count is made once, and not for each column that uses it.
+cross join lateral (select c.* from rdq._queue_counts c where c.queue = q.queue offset 0) c
 -- With "offset 0", the function is called once for all four columns, and not at all if none of them is selected.
 cross join lateral (select rdq._visible_activity(q.queue) as counts offset 0) a
 cross join lateral (
