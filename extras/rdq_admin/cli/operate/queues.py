@@ -4,7 +4,7 @@ import json
 import shlex
 from collections.abc import Sequence
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from math import isfinite
 from typing import Final
 
@@ -14,7 +14,7 @@ from psycopg.types.json import Jsonb
 from rdq_admin.cli.command import command
 from rdq_admin.cli.exits import CommandError, Exit
 from rdq_admin.cli.options import reason_option
-from rdq_admin.cli.output.results import Output, warn, wrapped
+from rdq_admin.cli.output.results import Output, say, warn, wrapped
 from rdq_admin.cli.output.tables import console, is_screen
 from rdq_admin.cli.output.times import length
 from rdq_admin.cli.session import CommandSession, Row
@@ -35,6 +35,7 @@ _SCREEN_COLUMNS: Final = (
     *("ok/min", "oldest_due_age", "running_for", "cancelled", "oldest_dead_age"),
 )
 _RARE: Final = ("paused", "hung", "expired", "cancelled", "running_for")
+_MOST_NAMED: Final = 3
 
 _queue = click.argument("queue")
 settings_argument = click.argument("settings", nargs=-1, metavar="[SETTING=VALUE]...")
@@ -54,13 +55,32 @@ def _list(session: CommandSession, output: Output) -> None:
     attempt, and 'hung' counts those that take far longer than usual; 'rdq-runner doctor' names
     them. On a screen, 'dead' leaves out the 'cancelled'.
 
+    Where counting takes long, the table has the last count that was made for the metrics or the
+    console, and says how old it is. 'queue show' always counts anew, and so do --json and --jsonl.
+
     \b
     Example:
       rdq-runner queue list
     """
-    output.table(*table(session.rows(queries.QUEUES), output), session.now)
+    asked_at = session.now
+    # A program may wait for a count to change, and does not read the remark on its age.
+    rows = session.rows(queries.QUEUE_COUNTS if output.is_table else queries.QUEUES)
+    output.table(*table(rows, output), session.now)
     if output.is_table:
+        _mention_stored_counts(rows, asked_at, output)
         mention_sources(session)
+
+
+def _mention_stored_counts(rows: Sequence[Row], asked_at: datetime, output: Output) -> None:
+    if stored := [row for row in rows if row["counted_at"] < asked_at]:
+        names = ", ".join(row["queue"] for row in stored[:_MOST_NAMED])
+        more = f" and {len(stored) - _MOST_NAMED} more" if stored[_MOST_NAMED:] else ""
+        age = length(asked_at - stored[0]["counted_at"])
+        say(
+            f"the tasks of {names}{more} were counted {age} ago;"
+            " to count a queue now: rdq-runner queue show QUEUE",
+            output.node,
+        )
 
 
 @command(queue, "show")

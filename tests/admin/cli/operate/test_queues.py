@@ -103,6 +103,27 @@ def test_a_list_shows_the_task_counts_of_each_queue(rdq: Rdq, dead: Dead) -> Non
     assert header.index("paused") == first.index("no")
 
 
+def test_a_list_takes_a_stored_count_and_says_so_unless_a_program_asks(
+    rdq: Rdq, dead: Dead, db: Connection
+) -> None:
+    dead.letters(3)
+    assert rdq("queue", "list").stderr == ""
+    db.execute(
+        "insert into rdq.queue_count (counted_at, took, counts)"
+        " select at, '1 minute', jsonb_agg(to_jsonb(c) || jsonb_build_object('counted_at', at))"
+        " from rdq._queue_counts c, (select now() - interval '1 hour') t (at)"
+        " where c.queue = 'payments' group by at"
+    )
+    db.execute("select rdq.submit(queue, 'h', 'x') from rdq.queue")
+
+    done = rdq("queue", "list")
+
+    due = {line.split()[0]: line.split()[2] for line in done.stdout.splitlines()[1:]}
+    assert due == {"mails": "1", "payments": "0"}
+    assert "the tasks of payments were counted 1h" in done.stderr
+    assert [row["due"] for row in json.loads(rdq("queue", "list", "--json").stdout)] == [1, 1]
+
+
 def test_the_audit_records_the_actor_of_the_variable_or_option(
     database: str, dead: Dead, db: Connection
 ) -> None:
