@@ -58,7 +58,8 @@ def test_the_overview_shows_each_cause_with_its_message_and_its_partner(shop: Sh
 
 
 def test_the_lanes_that_have_only_dead_letters_lead_to_their_causes(shop: Shop) -> None:
-    lane = shop.ada.get(link(shop.ada.get("/lanes"), "<strong>hooli"))
+    most_dead = shop.ada.get(link(shop.ada.get("/lanes"), "Most dead letters"))
+    lane = shop.ada.get(link(most_dead, "<strong>hooli"))
     shown = words(shop.ada.get(link(lane, "See why")))
     assert "422 Unprocessable" in shown
     assert "410 Gone" not in shown

@@ -135,21 +135,20 @@ async def lanes(page: Page) -> View:
         return View("lane.html", lane, live=5, lane=row, snoozes=snoozes, **listed)
     if page.get("queue"):
         await _queue(page)  # an empty list for a misspelt queue would read as "nothing is blocked"
-    statement = queries.lanes(page.get("queue"), bool(page.get("blocked")), MOST_LANES + 1)
 
-    async def count() -> Row:
+    async def worst() -> Row:
+        statement = queries.lanes(page.get("queue"), bool(page.get("blocked")), MOST_LANES + 1)
         rows = (await page.counted(statement)).rows
+        return {"rows": rows[:MOST_LANES], "cut": len(rows) > MOST_LANES}
+
+    async def most_dead() -> Row:
+        # This counts every dead letter, so it has a tab of its own.
         totals = filtered(
             "dlq_totals", {"queue": page.get("queue")}, group_by="lane", max_rows=MOST_DEAD_LANES
         )
-        dead = None if page.get("blocked") else await unless_slow(page.counted(totals))
-        return {
-            "rows": rows[:MOST_LANES],
-            "cut": len(rows) > MOST_LANES,
-            "dead": [row for row in dead.rows if row["name"]] if dead else [],
-        }
+        return {"rows": [row for row in (await page.counted(totals)).rows if row["name"]]}
 
-    return View("lanes.html", "Lanes", later=count, live=5)
+    return View("lanes.html", "Lanes", later=most_dead if page.get("dead") else worst, live=5)
 
 
 async def pause_lane(page: Page) -> Response:
