@@ -56,6 +56,7 @@ from (
       _scan_tasks _send_outboxes _send_probes _sent_excerpts _settle _snooze_mark _spilled_tat _states_of
       _succeeded_per_minute _successes_around _take_batches _take_leases _take_rounds _task_keys _tick_subjects
       _versions_of_cause _waiting_causes _without_idle_bounds _send_due_events _forget_streaks
+      _nearest_successes
       lane_list _doctor_exhausted _count_tickets _most_retrying _failed_letters
     '),
     ('search', '
