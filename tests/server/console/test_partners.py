@@ -58,11 +58,18 @@ def test_the_overview_shows_each_cause_with_its_message_and_its_partner(shop: Sh
 
 
 def test_the_lanes_that_have_only_dead_letters_lead_to_their_causes(shop: Shop) -> None:
-    most_dead = shop.ada.get(link(shop.ada.get("/lanes"), "Most dead letters"))
-    lane = shop.ada.get(link(most_dead, "<strong>hooli"))
+    lane = shop.ada.get(link(shop.ada.get("/lanes"), "<strong>hooli"))
     shown = words(shop.ada.get(link(lane, "See why")))
     assert "422 Unprocessable" in shown
     assert "410 Gone" not in shown
+
+
+def test_dead_letters_are_counted_by_lane_only_in_their_own_tab(shop: Shop) -> None:
+    lanes = shop.ada.get("/lanes")
+    assert "dlq_totals" not in lanes.text
+    most_dead = shop.ada.get(link(lanes, "Most dead letters"))
+    assert "dlq_totals" in most_dead.text
+    assert "422 Unprocessable" in words(shop.ada.get(link(most_dead, "<strong>hooli")))
 
 
 @pytest.mark.parametrize("action", ["archive", "purge", "redrive"])
