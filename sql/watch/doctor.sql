@@ -99,6 +99,20 @@ as $$
   order by array_position(array['error', 'warning', 'info'], f.severity), f.urgency, f.subject, f.finding
 $$;
 
+-- Returns at how many tasks of each queue a check looks first, to see whether it needs its whole sample. Each task
+-- costs lookups, so the queues share a number of them. Returns null if they are so few that each gets its whole sample.
+create or replace function rdq._first_look(patterns text[], at_least integer) returns integer
+language plpgsql stable
+as $$
+declare
+  shared_looks constant integer := 5000;
+  few_queues constant integer := 10;
+  queues constant integer := (select count(*) from rdq.queue q where rdq._permitted(q.queue, patterns));
+begin
+  return case when queues > few_queues then greatest(shared_looks / queues, at_least) end;
+end
+$$;
+
 -- Reports a logical subscription that replicates tasks into this database: a warning if workers are therefore kept from
 -- claiming, and an info if rdq.work_on_subscriber lets them. It is an error if the subscription lacks a table, as after
 -- an upgrade without a refresh.

@@ -38,9 +38,17 @@ as $$
     q.queue, f.summary,
     format('select * from rdq.history(%L);'
       '  -- shows one failure; stop that runner, and compare its code, files and network with those of the others', f.sample_task_id)
-  from rdq.queue q
-  cross join lateral rdq._failing_runners(q.queue, statement_timestamp() - interval '1 hour') f
-  where rdq._permitted(q.queue, patterns)
+  from (
+    -- Among many queues, leave out those in which no runner has lately failed one of the first tasks in any state.
+    select q.queue, s.since
+    from (select statement_timestamp() - interval '1 hour', rdq._first_look(patterns, at_least => 10) offset 0)
+      s (since, tasks)
+    cross join rdq.queue q
+    where rdq._permitted(q.queue, patterns)
+      and (s.tasks is null or exists (select from rdq._latest_failures(q.queue, s.since, s.tasks)))
+    offset 0
+  ) q
+  cross join lateral rdq._failing_runners(q.queue, q.since) f
 $$;
 
 -- Returns the rows of _long_attempts() for each queue that matches and has any, so that several checks can share them.
@@ -109,8 +117,11 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
+  if long_attempts is null then
+    return;
+  end if;
   return query
-  -- Each queue passes over all of these, so there is one row for a queue and a runner, with its worst long attempt.
+  -- One row for a queue and a runner, with its worst long attempt.
   with held as materialized (
     select distinct on (a.queue, a.runner)
       a.*, count(a.task_id) over pair as long, count(*) filter (where a.task_id is null) over pair as running
@@ -128,23 +139,34 @@ begin
     ) a
     window pair as (partition by a.queue, a.runner)
     order by a.queue, a.runner, a.is_hung desc nulls last, a.age desc, a.task_id
-  )
-  select w.queue, a.all_long::bigint, a.all_running::bigint, a.is_hung, a.task_id, a.handler, a.queue::text
-  from (select unnest(queues) collate "C") w (queue)
-  -- Consider all queues of this queue's runners: a runner shares its slots, so what hangs in one queue holds up the
-  -- others.
-  cross join lateral (
-    select array(
-      select r.runner from rdq._shown_runner r where r.alive and (r.queues is null or w.queue = any (r.queues))
-    )
-    offset 0
-  ) s (runners)
-  cross join lateral (
-    select a.*, sum(a.long) over () as all_long, sum(a.running) over () as all_running
+  ),
+  -- All queues of a queue's runners count: a runner shares its slots, so what hangs in one holds up the others.
+  of_runner as (
+    select distinct on (a.runner)
+      a.queue, a.runner, a.is_hung, a.age, a.task_id, a.handler, sum(a.long) over own, sum(a.running) over own
     from held a
-    where a.queue = w.queue or a.runner = any (s.runners)
-    order by a.is_hung desc nulls last, a.age desc, a.task_id
-    limit 1
+    window own as (partition by a.runner)
+    order by a.runner, a.is_hung desc nulls last, a.age desc, a.task_id
+  ),
+  works_on as materialized (
+    select distinct n.queue collate "C" as queue, r.runner
+    from rdq._shown_runner r
+    cross join unnest(coalesce(r.queues, _clogged.queues)) n (queue)
+    where r.alive
+  ),
+  shared as (
+    select a.queue as waiting, a.* from held a
+    where not exists (select from works_on w where w.queue = a.queue and w.runner = a.runner)
+    union all
+    select w.queue, a.* from works_on w join of_runner a on a.runner = w.runner
+  )
+  select a.waiting::text, a.all_long::bigint, a.all_running::bigint, a.is_hung, a.task_id, a.handler, a.queue::text
+  from (
+    select distinct on (a.waiting) a.*, sum(a.long) over one as all_long, sum(a.running) over one as all_running
+    from shared a
+    where a.waiting in (select unnest(queues) collate "C")
+    window one as (partition by a.waiting)
+    order by a.waiting, a.is_hung desc nulls last, a.age desc, a.task_id
   ) a
   where a.all_long > 0 and 2 * a.all_long >= a.all_running;
 end

@@ -18,6 +18,10 @@ as $$
 declare
   many constant integer := 10;
   most constant integer := 50;
+  first_look constant integer := rdq._first_look(patterns, at_least => most);
+  -- How many dead letters to read at most while skipping cancelled ones, which are in the same index.
+  most_looks constant integer := 5000;
+  fresh_since constant timestamptz := statement_timestamp() - interval '1 day';
 begin
   return query
   -- The dead letters that recovery has sent for an extra attempt, which are not in rdq.dead meanwhile. They have no
@@ -32,20 +36,50 @@ begin
     'warning', q.queue::text, f.finding, format('select * from rdq.causes where queue = %L;  -- shows why', q.queue)
   from rdq.queue q
   left join sent s on s.queue = q.queue
+  left join lateral rdq._recover_setting(q.queue) recover on true
   cross join lateral (
     -- This samples both due and not yet due tasks, since a pause or a breaker may hold retries that are due. rdq.causes
     -- would tell more, but it reads every ticket and counts every dead letter, which costs too much for a check that
-    -- runs every minute.
-    with retrying as materialized (
+    -- runs every minute. The sample is read to its end only if the first look gives no finding: a materialized query
+    -- computes just the rows that are asked for, and a null is no limit.
+    with sample as materialized (
+      select r.* from rdq._retrying_tasks(q.queue) r
+    ),
+    retrying as materialized (
       select r.handler, r.error_type, count(*) as tasks, bool_or(r.is_running) as has_running
-      from rdq._retrying_tasks(q.queue) r
+      from (
+        table sample
+        limit (
+          select first_look from (table sample limit first_look) r
+          where first_look is not null
+          group by r.handler, r.error_type having count(*) >= many limit 1
+        )
+      ) r
       group by 1, 2
     ),
+    latest as materialized (
+      (
+        select d.* from rdq._latest_deaths(q.queue, fresh_since - coalesce(recover.within, '0'), most_looks) d
+        where d.reason <> 'CANCELLED' limit most
+      )
+      union all
+      (select d.* from unnest(s.letters) d limit most)
+    ),
+    -- The letters of the last day, and older ones whose cause recovery is working on or has given up.
+    letter as not materialized (
+      select l.*
+      from latest l
+      where l.dead_at > fresh_since or l.fingerprint = any (array(
+        select f.fingerprint
+        from (select distinct o.fingerprint from latest o where o.dead_at <= fresh_since) f
+        where (select true from rdq._recoveries_of(q.queue, f.fingerprint) limit 1)
+      ))
+      limit most
+    ),
     dead as (
-      select (l.letter).handler, count(*) as letters, bool_or(l.is_grave) as is_grave,
-        (array_agg(l.letter order by (l.letter).dead_at desc))[1] as last, sum(count(*)) over () >= most as is_cut
-      from (select * from rdq._fresh_letters(q.queue, s.letters) limit most) l
-      where s.letters is not null or (select true from rdq._latest_deaths(q.queue, '-infinity', 1))
+      select l.handler, count(*) as letters, max(l.dead_at) as last_at, sum(count(*)) over () >= most as is_cut,
+        (array_agg(coalesce(l.error_type, l.reason) order by l.dead_at desc))[1] as last_error
+      from letter l
       group by 1
     )
     select format('at least %s tasks of handler %s have failed with %s, and %s', r.tasks, r.handler,
@@ -54,15 +88,16 @@ begin
     union all
     select format('%s of handler %s %s died; the last one died %s ago, of %s',
       case when h.is_cut then 'at least ' else '' end || rdq._with_noun(h.letters, 'task', 'tasks'), h.handler,
-      case h.letters when 1 then 'has' else 'have' end, rdq._in_words(statement_timestamp() - (h.last).dead_at),
-      coalesce(rdq._one_line((h.last).error_type), (h.last).reason))
+      case h.letters when 1 then 'has' else 'have' end, rdq._in_words(statement_timestamp() - h.last_at),
+      rdq._one_line(h.last_error))
     from (
       -- Count by handler, and add the tasks that still retry. Tasks die one by one, and not always with the error of
       -- their retries, so a count of one cause could drop below the threshold while they die.
       select d.*
       from dead d
-      where d.is_grave or d.is_cut or d.letters >= many
+      where d.is_cut or d.letters >= many
         or d.letters + (select sum(r.tasks) from retrying r where r.handler = d.handler) >= many
+        or (select true from letter l where l.handler = d.handler and rdq._is_grave(l::rdq.dead) limit 1)
       order by d.letters desc, d.handler
       limit 3
     ) h
@@ -95,66 +130,42 @@ as $$
   where not exists (select from rdq._extra(a.task_id, a.life) offset 0)
 $$;
 
--- Returns a sample of a queue's dead letters: those of the last day, and older ones whose cause recovery is working on
--- or has given up. It also takes them from "sent", its letters that are out for an extra attempt. is_grave says that
--- this one letter is worth a warning.
-create or replace function rdq._fresh_letters(queue text, sent rdq.dead[])
-returns table (letter rdq.dead, is_grave boolean)
+-- Tells whether one dead letter is worth a warning by itself.
+create or replace function rdq._is_grave(letter rdq.dead) returns boolean
 language plpgsql stable
 -- Runs with the planner settings of _doctor_failures().
 as $$
 declare
-  name constant text collate "C" := queue;
-  fresh_since constant timestamptz := statement_timestamp() - interval '1 day';
-  within constant interval := (select s.within from rdq._recover_setting(name) s);
-  since constant timestamptz := fresh_since - coalesce(within, '0');
-  -- How many dead letters to read at most while skipping cancelled ones, which are in the same index.
-  most_looks constant integer := 5000;
-  most_letters constant integer := 50;
-  most_incidents constant integer := 20;
   -- The same minute for which _doctor_waiting() lets a task wait for a worker before it warns.
   patience constant interval := '1 minute';
   -- The error types of an attempt that did not end by itself: its lease expired, its handler_timeout passed, or the
   -- statement of a handler in SQL was cancelled.
   cut_short constant text[] := '{LEASE_EXPIRED,rdq_runner.TimedOut,sql.57014}';
 begin
-  return query
-  with dead as materialized (
-    (
-      select d::rdq.dead as whole, d.* from rdq._latest_deaths(name, since, most_looks) d
-      where d.reason <> 'CANCELLED' limit most_letters
-    )
-    union all
-    (select d::rdq.dead, d.* from unnest(sent) d limit most_letters)
-  ),
-  -- Reads the index incident_by_fingerprint.
-  recovery as materialized (
-    select f.fingerprint, bool_or(i.given_up > 0) as has_given_up
-    from (select distinct d.fingerprint from dead d where within is not null) f
-    cross join lateral (
-      select i.state, i.given_up from rdq.incident_record i
-      where i.fingerprint = f.fingerprint and i.queue = name
-      order by i.reported_at desc
-      limit most_incidents
-    ) i
-    where i.state is not null or i.given_up > 0
-    group by f.fingerprint
-  )
-  select
-    d.whole,
-    (r.has_given_up or d.error_type = any (cut_short)) is true or case d.reason
-      when 'UNROUTABLE' then true
-      when 'VANISHED' then true
-      -- Grave unless a handler ran it in the minute before its death. Otherwise the deadline passed while the task
-      -- waited for a worker, or while workers handed it back.
-      when 'DEADLINE' then not exists (
-        select from rdq._final_attempt(d.task_id) a
-        where a.finished_at > d.dead_at - patience and rdq._is_result_or_snooze(a.outcome, a.error_type)
-      )
-      else false
-    end
-  from dead d
-  left join recovery r on r.fingerprint = d.fingerprint
-  where d.dead_at > fresh_since or r.fingerprint is not null;
+  return letter.reason in ('UNROUTABLE', 'VANISHED') or (letter.error_type = any (cut_short)) is true
+    or exists (select from rdq._recoveries_of(letter.queue, letter.fingerprint) r where r.given_up > 0)
+    -- A deadline is grave unless a handler ran the task in the minute before its death. Otherwise it passed while the
+    -- task waited for a worker, or while workers handed it back.
+    or letter.reason = 'DEADLINE' and not exists (
+      select from rdq._final_attempt(letter.task_id) a
+      where a.finished_at > letter.dead_at - patience and rdq._is_result_or_snooze(a.outcome, a.error_type)
+    );
 end
+$$;
+
+-- Returns those of the twenty latest incidents of a fingerprint that recovery is working on, or of which it has given
+-- up tasks. There are none in a queue without the setting "recover".
+create or replace function rdq._recoveries_of(queue text, fingerprint text) returns table (given_up bigint)
+language sql stable
+-- The planner inlines this function into the calling query. Reads the index incident_by_fingerprint.
+as $$
+  select i.given_up
+  from (
+    select i.state, i.given_up from rdq.incident_record i
+    where i.fingerprint = _recoveries_of.fingerprint and i.queue = _recoveries_of.queue
+      and exists (select from rdq._recover_setting(_recoveries_of.queue))
+    order by i.reported_at desc
+    limit 20
+  ) i
+  where i.state is not null or i.given_up > 0
 $$;
