@@ -32,6 +32,13 @@ as $$
     select h.*
     from (select array_agg(q.queue) from queue q where q.due_for > interval '5 minutes' having count(*) > 0) w (queues)
     cross join lateral rdq._held_slots(w.queues, patterns, long_attempts) h
+  ),
+  workers as materialized (
+    select w.*
+    from rdq._workers_of(array(
+      select q.queue from queue q
+      where q.blocked_by is null and greatest(q.unlaned_for, q.lanes_for) > interval '1 minute'
+    )) w
   )
   select
     'warning', q.queue,
@@ -47,12 +54,11 @@ as $$
         '  -- then, in a shell: rdq-runner run --queue %s --handlers myapp.handlers  # the module with your handlers', q.queue)
     end
   from queue q
-  cross join lateral rdq._workers_of(q.queue) w
+  join workers w on w.queue = q.queue
   cross join lateral (select greatest(q.unlaned_for, q.lanes_for) as span) ready
   left join held h on h.queue = q.queue
-  where q.blocked_by is null and ready.span > interval '1 minute'
-    -- In a queue that sends its tasks back to a broker they wait for an intake, which _doctor_sources() reports.
-    and not rdq._sends_back(q.queue)
+  -- In a queue that sends its tasks back to a broker they wait for an intake, which _doctor_sources() reports.
+  where not rdq._sends_back(q.queue)
     and (ready.span > interval '5 minutes' or not (w.alive > 0 or w.held or rdq._is_between_calls(q.queue)))
   union all
   select
@@ -99,17 +105,25 @@ as $$
   where q.expired_for > interval '30 seconds' and e.span > interval '30 seconds'
 $$;
 
--- Returns the signs that anybody works on a queue: the number of its live runners (alive), and whether any worker holds
--- a lease (held). finding says the same as a clause for the doctor's sentence.
-create or replace function rdq._workers_of(queue text, out alive bigint, out held boolean, out finding text)
+-- Returns for each queue the signs that anybody works on it: the number of its live runners (alive), and whether any
+-- worker holds a lease (held). finding says the same as a clause for the doctor's sentence.
+create or replace function rdq._workers_of(queues text[])
+returns table (queue text, alive bigint, held boolean, finding text)
 language sql stable
 set enable_seqscan = off
 set enable_nestloop = on
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
+  -- Runners have no index by queue, so they are read once for all queues, and those with the same queues as one fleet.
+  with fleet as (
+    select r.queues, count(*) filter (where r.alive) as alive, max(r.seen_at) as seen_at,
+      (array_agg(r.runner order by r.seen_at desc))[1] as runner
+    from rdq._shown_runner r
+    group by r.queues
+  )
   select
-    r.alive, l.held,
+    r.queue, r.alive, l.held,
     case
       when r.alive > 0 then format('though %s on this queue', case r.alive when 1 then '1 runner works' else r.alive || ' runners work' end)
       when l.held then 'though some worker holds leases; no runner of this queue was seen in the last 30 seconds'
@@ -120,15 +134,20 @@ as $$
     end
   from (
     select
-      count(*) filter (where r.alive) as alive,
-      max(r.seen_at) as last_seen_at, (array_agg(r.runner order by r.seen_at desc))[1] as last_runner
-    from rdq._shown_runner r
-    where r.queues is null or _workers_of.queue = any (r.queues)
+      q.queue, coalesce(sum(f.alive), 0)::bigint as alive,
+      max(f.seen_at) as last_seen_at, (array_agg(f.runner order by f.seen_at desc))[1] as last_runner
+    from (select unnest(queues) collate "C") q (queue)
+    left join (
+      fleet f cross join lateral (select distinct unnest(coalesce(f.queues, _workers_of.queues)) collate "C") n (queue)
+    ) on n.queue = q.queue
+    group by q.queue
   ) r
-  cross join (
-    select exists (
-      select from rdq.lease l where l.queue = _workers_of.queue and l.expires_at between statement_timestamp() and rdq._sent_from()
-    ) as held
+  cross join lateral (
+    select (
+      select true from rdq.lease l
+      where l.queue = r.queue and l.expires_at between statement_timestamp() and rdq._sent_from()
+      limit 1
+    ) is true as held
   ) l
 $$;
 
@@ -145,16 +164,23 @@ return exists (
 
 -- Says how many tasks of a queue are due, with or without those in lanes.
 create or replace function rdq._due_tasks(queue text, with_lanes boolean) returns text
-language sql stable
--- Runs with the planner settings of _doctor_waiting().
+language plpgsql stable
+-- Runs with the planner settings of _doctor_waiting(). Not SQL, in which _with_noun() would be planned at each call.
 as $$
-  select rdq._with_noun(count(*), 'task is', 'tasks are')
+declare
+  name constant text collate "C" := queue;
+  tasks bigint;
+begin
+  select count(*) into tasks
   from (
-    select from rdq.due d where d.queue = _due_tasks.queue and d.lane_id is null and d.due_at <= statement_timestamp()
+    select from rdq.due d where d.queue = name and d.lane_id is null and d.due_at <= statement_timestamp()
     union all
-    select from rdq.due d where d.queue = _due_tasks.queue and d.lane_id is not null and d.due_at <= statement_timestamp() and with_lanes
+    select from rdq.due d
+    where d.queue = name and d.lane_id is not null and d.due_at <= statement_timestamp() and with_lanes
     limit 1001
-  ) d
+  ) d;
+  return rdq._with_noun(tasks, 'task is', 'tasks are');
+end
 $$;
 
 -- Finds queues in which a task has snoozed for a week without progress. It may be meant to, so this is no warning.
@@ -336,17 +362,21 @@ as $$
     offset 0
   ) q
   cross join lateral (
-    select d.handler, min(coalesce(d.error_type, 'an error')) as error_type, count(*) as letters
+    select c.*
     from (
-      select d.*, count(*) over (partition by d.fingerprint, d.handler) as alike
+      select d.handler, min(coalesce(d.error_type, 'an error')) as error_type, count(*) as letters,
+        (array_agg(d.task_id order by d.dead_at desc, d.task_id))[1] as task_id,
+        (array_agg(d.life order by d.dead_at desc, d.task_id))[1] as life
       from rdq._latest_deaths(q.queue, statement_timestamp() - interval '3 days', 100) d
       where d.reason in ('EXHAUSTED', 'AMBIGUOUS') and not rdq._died_of_snoozing(d.error_class, d.error_type)
-    ) d
-    -- A ban is slow to look up, so only where there are enough letters.
-    where case when d.alike >= 20 then rdq._ban(d.task_id, d.life) is null end
-    group by d.fingerprint, d.handler
-    having count(*) >= 20
-    order by 3 desc, 1, 2
+      group by d.fingerprint, d.handler
+      having count(*) >= 20
+      order by 3 desc, 1, 2
+      offset 0
+    ) c
+    -- A ban is slow to look up. The letters of one handler and cause are alike, so the latest stands for all.
+    where rdq._ban(c.task_id, c.life) is null
+    order by c.letters desc, c.handler, c.error_type
     limit 1
   ) c
 $$;
@@ -361,12 +391,23 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  failed bigint := 0;
+  most constant integer := 1000;
+  letters bigint;
+  failed bigint;
   after text collate "C" := '';
   letter record;
 begin
-  -- Count in dead_by_cause, where the cancelled tasks of a fingerprint are adjacent. On meeting one, restart the index
-  -- scan behind them.
+  -- One scan of dead_by_cause is enough, unless the queue has many letters, with cancelled tasks among the first.
+  select count(*), count(*) filter (where d.reason <> 'CANCELLED') into letters, failed
+  from (
+    select d.reason from rdq.dead d
+    where d.queue = _failed_letters.queue collate "C" order by d.fingerprint, d.reason limit most + 1
+  ) d;
+  if letters <= most or failed > most then
+    return failed;
+  end if;
+  -- The cancelled tasks of a fingerprint are adjacent in that index. On meeting one, restart the scan behind them.
+  failed := 0;
   <<jumps>>
   for jump in 1 .. 1000 loop
     for letter in
@@ -375,12 +416,12 @@ begin
       where (d.queue, d.fingerprint, d.reason) > (_failed_letters.queue collate "C", after, 'CANCELLED')
         and d.queue <= _failed_letters.queue collate "C"
       order by d.queue, d.fingerprint, d.reason
-      limit 1001
+      limit most + 1
     loop
       after := letter.fingerprint;
       continue jumps when letter.reason = 'CANCELLED';
       failed := failed + 1;
-      exit when failed > 1000;
+      exit when failed > most;
     end loop;
     exit;
   end loop;
