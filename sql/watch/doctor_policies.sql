@@ -25,15 +25,24 @@ as $$
         then '  -- or set recover to true, which gets through an outage with far fewer calls'
     end)
   from (
-    select q.queue, null as handler, c.*, c.remedy as change
+    select n.queue, null as handler, c.*, c.remedy as change
     from (
-      select q.queue, q as settings, rdq._given_settings(q) as given
-      from rdq.queue q
+      -- To find the cuts is slow, so it is done once for queues that are alike in all that _cuts() may read.
+      select array_agg(q.queue) as queues, (array_agg(q.settings))[1] as settings
+      from (
+        select q.queue, q as settings, to_jsonb(q) - '{queue,created_at}'::text[] as columns
+        from rdq.queue q
+        where rdq._permitted(q.queue, patterns)
+        offset 0
+      ) q
       -- Skip queues whose retry settings are all defaults, as most are.
-      where rdq._permitted(q.queue, patterns) and not to_jsonb(q) @> (select u.schedule from usual u)
-      offset 0
+      where not q.columns @> (select u.schedule from usual u)
+      group by q.columns, (select true from rdq.endpoint e where e.queue = q.queue limit 1),
+        (select array[r.every, r.within] from rdq._recover_setting(q.queue) r)
     ) q
-    cross join lateral rdq._cuts(q.settings, q.given) c
+    cross join lateral rdq._given_settings(q.settings) g (given)
+    cross join lateral rdq._cuts(q.settings, g.given) c
+    cross join unnest(q.queues) n (queue)
     where not c.is_meant
     union all
     select q.name, h.key, c.*, jsonb_build_object('handlers', jsonb_build_object(h.key, c.remedy))

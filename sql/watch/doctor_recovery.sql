@@ -15,24 +15,38 @@ declare
   most_incidents constant integer := 200;
   most_tasks constant integer := 200;
 begin
-  -- Reads the index incident_recovering.
   return query
-  select distinct on (q.queue, (r.incident).cause)
-    case when w.needs_person then 'warning' else 'info' end, q.queue::text,
+  -- Reads the index incident_recovering.
+  with recovering as materialized (
+    select q.queue, i.incident, f as latest,
+      (f.outcome, f.error_class, f.error_type, f.message, f.detail, f.asked_until is null)::text collate "C" as error
+    from rdq.recovery_queue q
+    cross join lateral (
+      select i as incident from rdq.incident_record i
+      where i.queue = q.queue and i.state in ('RESTING', 'PROBING')
+      limit most_incidents
+    ) i
+    cross join lateral rdq._latest_failure((i.incident).incident_id) f
+    where rdq._permitted(q.queue, patterns)
+  ),
+  -- To recognise a denial is slow, and an outage gives many incidents the same error.
+  denial as materialized (
+    select e.error from (select distinct on (r.error) r.error, r.latest from recovering r offset 0) e
+    where rdq._is_denial(e.latest)
+  ),
+  unusual as materialized (
+    select r.* from recovering r where r.error in (table denial) or rdq._changed_error(r.incident, r.latest) is not null
+  )
+  select distinct on (r.queue, (r.incident).cause)
+    case when w.needs_person then 'warning' else 'info' end, r.queue::text,
     format('tasks of handler %s have not recovered from %s; %s',
       (r.incident).handler, coalesce(rdq._one_line((r.incident).error_type), 'an error'), e.clause),
     format('select * from rdq.history(%L);  -- has more of the error', (r.latest).task_id)
-  from rdq.recovery_queue q
-  cross join lateral (
-    select i as incident, rdq._latest_failure(i.incident_id) as latest
-    from rdq.incident_record i
-    where i.queue = q.queue and i.state in ('RESTING', 'PROBING')
-    limit most_incidents
-  ) r
+  from unusual r
   cross join lateral rdq._latest_error_clause(r.incident, r.latest) e (clause)
-  cross join lateral rdq._decide_advice(r.incident, r.latest, rdq._queue(q.queue), has_changed => true) c (code)
+  cross join lateral rdq._decide_advice(r.incident, r.latest, rdq._queue(r.queue), has_changed => true) c (code)
   join rdq._advice_in_words(null) w on w.code = c.code
-  where rdq._permitted(q.queue, patterns) and e.clause is not null and not rdq._recovery_is_stopped(r.incident)
+  where e.clause is not null and not rdq._recovery_is_stopped(r.incident)
     -- Report it only if one of its tasks is still dead or live. Recovery learns only at its next probe that letters
     -- were archived or purged. Reads the index recovery_task_by_turn.
     and exists (
@@ -47,7 +61,7 @@ begin
         (select true from rdq.lease l where l.task_id = m.task_id)
       )
     )
-  order by q.queue, (r.incident).cause, w.needs_person desc, (r.latest).finished_at desc;
+  order by r.queue, (r.incident).cause, w.needs_person desc, (r.latest).finished_at desc;
 end
 $$;
 
