@@ -106,10 +106,10 @@ as $$
   cross join lateral rdq._lane_settings(settings, l.lane_id) r
   cross join lateral rdq._last_attempts(settings, l.lane_id) a
   -- Suggest a breaker only if one with the default settings would open now. A source that sends back cannot have one.
-  where case when l.is_throttled
+  -- The first condition stands alone, so that it is checked before the attempts of a lane are read.
+  where (l.is_throttled or settings.breaker is null) and case when l.is_throttled
     then r.per_second is null
-    else settings.breaker is null and a.attempts >= 20 and 2 * a.unanswered >= a.attempts
-      and not rdq._sends_back(settings.queue)
+    else a.attempts >= 20 and 2 * a.unanswered >= a.attempts and not rdq._sends_back(settings.queue)
   end
   order by l.is_throttled, a.failed desc, l.lane_id
 $$;

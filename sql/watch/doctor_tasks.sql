@@ -66,7 +66,10 @@ as $$
     offset 0
   ) s
   where rdq._permitted(q.queue, patterns)
-    and case when q.lane_by = 'key' and s.names <> '' then (select bool_and(t.lane is null) from rdq._sample_tasks(q.queue) t) end
+    -- One waiting task with a lane spares the sample.
+    and case when q.lane_by = 'key' and s.names <> '' and (select o.laned_at is null from rdq._oldest(q.queue) o)
+      then (select bool_and(t.lane is null) from rdq._sample_tasks(q.queue) t)
+    end
   union all
   select
     'warning', q.queue,
