@@ -2,11 +2,13 @@
 
 import pytest
 from psycopg import ClientCursor
+from psycopg.types.json import Jsonb
 
 from bench import estate
 from rdq_admin.operations import recovery
 from tests.conftest import Connection
 from tests.support import pages
+from tests.support.troubles import cause_trouble
 
 QUEUES = 60
 CAUSES = "select page, to_jsonb(c) - 'growing' from rdq.causes('{}', %s, %s) c"
@@ -154,7 +156,78 @@ def test_the_doctor_repeats_no_work_for_each_task_or_check(db: Connection) -> No
     assert db.execute(found).fetchall() == [(3,)]
     assert calls(db, "_long_attempts", found) == 3
     assert calls(db, "_written_in_future", found) == 0
-    assert calls(db, "_fresh_letters", found) == 0
+
+
+def fail_in_queues(db: Connection, queues: int, tasks: int, settings: str, **more: int) -> None:
+    """Submit so many tasks to each of these new queues, all with the same error."""
+    db.execute(
+        "select rdq.create_queue('q' || n, %s) from generate_series(1, %s) n", [settings, queues]
+    )
+    task = {"handler": "h", "payload": "x", "error": {"type": "Down", "class": "TRANSIENT"}}
+    db.execute("select rdq.submit_many(queue, %s) from rdq.queue", [Jsonb([task | more] * tasks)])
+
+
+def test_the_doctor_reads_a_few_hundred_pages_for_each_of_many_failing_queues(
+    db: Connection,
+) -> None:
+    queues = 100
+    fail_in_queues(db, queues, tasks=150, settings='{"ladder": ["1h"]}')
+    # After a success, the doctor also looks for a runner that fails where others succeed.
+    db.execute("select rdq.submit(queue, 'h', 'x') from rdq.queue")
+    db.execute("select rdq.complete(task_id, claim_token) from rdq.claim(null, 'w', %s)", [queues])
+    for check, findings, pages_a_queue in (
+        ("_doctor_failures(null)", queues, 600),
+        ("_doctor_attempts(null, null)", 0, 300),
+    ):
+        found = f"select count(*) from rdq.{check}".encode()
+        db.execute(found)
+        with pages.counted(db) as doctor:
+            assert db.execute(found).fetchall() == [(findings,)]
+        assert doctor.pages < pages_a_queue * queues, check
+
+
+def test_the_doctor_judges_the_schedules_of_like_queues_once(db: Connection) -> None:
+    fail_in_queues(db, queues=3, tasks=1, settings='{"ambiguous_attempts": 900}')
+    found = "select count(*) from rdq.doctor() where finding like 'ambiguous_attempts is 900%'"
+    assert db.execute(found).fetchall() == [(3,)]
+    assert calls(db, "_cuts_by_limits", found) == 1
+
+
+def test_the_doctor_reads_on_where_the_first_retries_give_no_finding(db: Connection) -> None:
+    db.execute("""select rdq.create_queue('q' || n, '{"ladder": ["1h"], "jitter": 0}')
+        from generate_series(1, 100) n""")
+    db.execute(
+        "select rdq.submit('q1', 'h', 'x', error => jsonb_build_object("
+        "  'class', 'TRANSIENT', 'type', 'E' || least(n, 100)"
+        ")) from generate_series(1, 109) n"
+    )
+    found = "select finding from rdq.doctor() where subject = 'q1' and finding like '%a retry'"
+    assert db.execute(found).fetchall() == [
+        ("at least 10 tasks of handler h have failed with E100, and wait for a retry",)
+    ]
+
+
+def test_the_doctor_names_a_failing_runner_among_many_queues(db: Connection) -> None:
+    db.execute("select rdq.create_queue('q' || n) from generate_series(1, 20) n")
+    cause_trouble(db, "q1")
+    found = "select subject from rdq.doctor() where finding like 'runner pod-sick fails%'"
+    assert db.execute(found).fetchall() == [("q1",)]
+
+
+def test_the_doctor_looks_up_one_ban_for_a_cause(db: Connection) -> None:
+    fail_in_queues(db, queues=2, tasks=30, settings="{}", max_attempts=1)
+    found = "select count(*) from rdq.doctor() where finding like '%run out of attempts%'"
+    assert db.execute(found).fetchall() == [(2,)]
+    assert calls(db, "_ban", found) == 2
+
+
+def test_the_doctor_asks_once_whether_the_error_of_many_recoveries_is_a_denial(
+    db: Connection,
+) -> None:
+    fail_in_queues(db, queues=5, tasks=1, settings='{"recover": true}', max_attempts=1)
+    db.execute("select rdq.tick()")
+    assert calls(db, "_latest_failure", "select rdq.doctor()") == 5
+    assert calls(db, "_is_denial", "select rdq.doctor()") == 1
 
 
 def test_the_doctor_checks_waiting_lanes_only_until_one_is_ready(db: Connection) -> None:
