@@ -36,6 +36,10 @@ COMMANDS: Final = {
     "* from rdq.runners where not alive": "top",
     "runner, code_version, started_at from rdq.runners where alive": "top",
 }
+_PATTERNS: Final = {
+    re.compile("([a-z0-9][a-z0-9._-]*)".join(map(re.escape, sql.split("{}")))): words
+    for sql, words in COMMANDS.items()
+}
 _OF_A_LANE: Final = re.compile(
     r"rdq\.(?:(resume|set)_lane\(queue, lane(?:, '{\"per_second\": ([0-9]+)}')?\)"
     r"|start_run\('redrive', jsonb_build_object\('queue', queue, 'lane', lane\)\))"
@@ -57,9 +61,8 @@ def for_shell(advice: str, connection: Connection) -> str:
 
 
 def _words(selection: str, connection: Connection) -> str | None:
-    for sql, words in COMMANDS.items():
-        pattern = "([a-z0-9][a-z0-9._-]*)".join(map(re.escape, sql.split("{}")))
-        if match := re.fullmatch(pattern, selection):
+    for pattern, words in _PATTERNS.items():
+        if match := pattern.fullmatch(selection):
             return words.format(*match.groups())
     if match := _OF_A_LANE.fullmatch(selection):
         query = queries.lane_of(UUID(match[3]))
