@@ -32,8 +32,9 @@ row means that nothing was found. The severities are:
 - `warning`: look at it today
 - `info`: good to know
 
-The check is cheap. With `deep`, it also reads every task, and finds those whose rows somebody has changed by
-hand, and it checks that no lane has lost its turn.';
+The check reads a sample of each queue. Among more than ten queues, it may name only the first error for which many
+tasks of a queue retry. With `deep`, it names up to three. It then also reads every task, finds those whose rows
+somebody has changed by hand, and checks that no lane has lost its turn.';
 
 -- Does the work of doctor(), with the owner's rights. sessions is what the caller may see of pg_stat_activity: pid,
 -- name, and when the transaction began.
@@ -58,7 +59,7 @@ as $$
       union all select 1, * from rdq._doctor_attempts(v.patterns, v.long_attempts)
       union all select 1, * from rdq._doctor_sources(v.patterns)
       union all select 2, * from rdq._doctor_lanes(v.patterns, deep)
-      union all select 2, * from rdq._doctor_failures(v.patterns)
+      union all select 2, * from rdq._doctor_failures(v.patterns, deep)
       union all select 2, * from rdq._doctor_redrives(v.patterns)
       union all select 3, * from rdq._doctor_snoozes(v.patterns)
       union all select 3, * from rdq._doctor_schedules(v.patterns)
@@ -97,20 +98,6 @@ as $$
     union all select 3, * from rdq._doctor_multixacts(rdq._multixact_members())
   ) f
   order by array_position(array['error', 'warning', 'info'], f.severity), f.urgency, f.subject, f.finding
-$$;
-
--- Returns at how many tasks of each queue a check looks first, to see whether it needs its whole sample. Each task
--- costs lookups, so the queues share a number of them. Returns null if they are so few that each gets its whole sample.
-create or replace function rdq._first_look(patterns text[], at_least integer) returns integer
-language plpgsql stable
-as $$
-declare
-  shared_looks constant integer := 5000;
-  few_queues constant integer := 10;
-  queues constant integer := (select count(*) from rdq.queue q where rdq._permitted(q.queue, patterns));
-begin
-  return case when queues > few_queues then greatest(shared_looks / queues, at_least) end;
-end
 $$;
 
 -- Reports a logical subscription that replicates tasks into this database: a warning if workers are therefore kept from

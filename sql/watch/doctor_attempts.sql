@@ -38,17 +38,9 @@ as $$
     q.queue, f.summary,
     format('select * from rdq.history(%L);'
       '  -- shows one failure; stop that runner, and compare its code, files and network with those of the others', f.sample_task_id)
-  from (
-    -- Among many queues, leave out those in which no runner has lately failed one of the first tasks in any state.
-    select q.queue, s.since
-    from (select statement_timestamp() - interval '1 hour', rdq._first_look(patterns, at_least => 10) offset 0)
-      s (since, tasks)
-    cross join rdq.queue q
-    where rdq._permitted(q.queue, patterns)
-      and (s.tasks is null or exists (select from rdq._latest_failures(q.queue, s.since, s.tasks)))
-    offset 0
-  ) q
-  cross join lateral rdq._failing_runners(q.queue, q.since) f
+  from rdq.queue q
+  cross join lateral rdq._failing_runners(q.queue, statement_timestamp() - interval '1 hour') f
+  where rdq._permitted(q.queue, patterns)
 $$;
 
 -- Returns the rows of _long_attempts() for each queue that matches and has any, so that several checks can share them.

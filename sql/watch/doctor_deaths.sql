@@ -6,7 +6,7 @@
 
 -- Reports, for each queue, the three most frequent errors with which many tasks of one handler wait for a retry; and up
 -- to three handlers with many recent dead letters, or with one that is grave by itself.
-create or replace function rdq._doctor_failures(patterns text[])
+create or replace function rdq._doctor_failures(patterns text[], deep boolean)
 returns table (severity text, subject text, finding text, advice text)
 language plpgsql stable
 set enable_seqscan = off
@@ -18,7 +18,13 @@ as $$
 declare
   many constant integer := 10;
   most constant integer := 50;
-  first_look constant integer := rdq._first_look(patterns, at_least => most);
+  -- Each retry costs lookups, so many queues share a number of them for a first look.
+  shared_looks constant integer := 5000;
+  few_queues constant integer := 10;
+  queues constant integer := (select count(*) from rdq.queue q where rdq._permitted(q.queue, patterns));
+  first_look constant integer := case
+    when queues > few_queues and deep is not true then greatest(shared_looks / queues, most)
+  end;
   -- How many dead letters to read at most while skipping cancelled ones, which are in the same index.
   most_looks constant integer := 5000;
   fresh_since constant timestamptz := statement_timestamp() - interval '1 day';

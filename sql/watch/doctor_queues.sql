@@ -549,8 +549,8 @@ as $$
   limit 1
 $$;
 
--- Finds live runners with different versions of your code. Their version of rdq does not matter: a runner refuses an older
--- schema itself, and works with every newer one.
+-- Finds live runners with different versions of your code. It does not compare their versions of rdq, because a runner
+-- refuses an older schema itself.
 create or replace function rdq._doctor_versions()
 returns table (severity text, subject text, finding text, advice text)
 language sql stable

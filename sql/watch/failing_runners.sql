@@ -56,7 +56,6 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  sampled constant integer := 500;
   latest record;
 begin
   -- Give up if the queue has no recent success to compare with. Also if it sends its tasks back to a broker: those
@@ -67,7 +66,7 @@ begin
     return;
   end if;
   -- Fewer than ten failures make no runner a suspect, and merely to start the next query takes long.
-  select count(*) as size, array_agg(f) as failures into latest from rdq._latest_failures(queue, since, sampled) f;
+  select count(*) as size, array_agg(f) as failures into latest from rdq._latest_failures(queue, since) f;
   if latest.size < 10 then
     return;
   end if;
@@ -154,9 +153,8 @@ begin
 end
 $$;
 
--- Returns a sample of the attempts in a queue that have ended without success since a time. It looks at up to
--- "most" tasks in each state.
-create or replace function rdq._latest_failures(queue text, since timestamptz, most integer)
+-- Returns a sample of the attempts in a queue that have ended without success since a time.
+create or replace function rdq._latest_failures(queue text, since timestamptz)
 returns table (
   task_id uuid, handler text, runner text, started_at timestamptz, finished_at timestamptz, outcome text, attempt_no integer
 )
@@ -180,16 +178,13 @@ begin
   select k.task_id, (select t.handler from rdq.task t where t.id = k.task_id),
     a.runner, a.started_at, a.finished_at, a.outcome, a.attempt_no
   from (
-    (select s.task_id from success s where s.attempt_no > 1 limit most)
+    (select s.task_id from success s where s.attempt_no > 1 limit 500)
     union all
-    select d.task_id from rdq._tried_tasks(queue collate "C", statement_timestamp(), most) d
+    select d.task_id from rdq._tried_tasks(queue collate "C", statement_timestamp(), 500) d
     union all
-    (
-      select l.task_id from (select l.* from rdq._renewed_leases(queue collate "C") l limit 500) l
-      where l.attempt_no > 1 limit most
-    )
+    select l.task_id from (select l.* from rdq._renewed_leases(queue collate "C") l limit 500) l where l.attempt_no > 1
     union all
-    select d.task_id from rdq._latest_deaths(queue, since, most) d
+    select d.task_id from rdq._latest_deaths(queue, since, 500) d
   ) k
   cross join lateral (select a.* from rdq.attempt a where a.task_id = k.task_id order by a.attempt_no desc limit 5) a
   where a.queue = queue collate "C" and a.finished_at > since and a.started_at is not null and a.outcome <> 'SUCCEEDED'

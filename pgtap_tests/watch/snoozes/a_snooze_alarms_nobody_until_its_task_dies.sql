@@ -36,7 +36,7 @@ select is(pg_temp.listed(), '', 'they have no cause');
 select is_empty('select from rdq.failures union all select from rdq._declined', 'and are not failing or declined');
 select is(retrying, 0::bigint, 'nor retrying') from rdq.queue_stats where queue = 'q';
 select is(pg_temp.found('q'), null, 'the doctor finds nothing');
-select is_empty($$ select from rdq._latest_failures('q', '-infinity', 500) $$, 'no runner is blamed');
+select is_empty($$ select from rdq._latest_failures('q', '-infinity') $$, 'no runner is blamed');
 select is(attempts, 20::bigint, 'a code version counts only the failures') from rdq.code_versions('q');
 select is(pg_temp.why('_1'), 'backoff/snoozed, no_runner', 'why names the snooze, and no old error');
 select matches(pg_temp.summary('_1'), '[(]export _1[)], and it is due again in 4.*15 times, with 985 left', 'in full');

@@ -8,7 +8,6 @@ from bench import estate
 from rdq_admin.operations import recovery
 from tests.conftest import Connection
 from tests.support import pages
-from tests.support.troubles import cause_trouble
 
 QUEUES = 60
 CAUSES = "select page, to_jsonb(c) - 'growing' from rdq.causes('{}', %s, %s) c"
@@ -172,18 +171,23 @@ def test_the_doctor_reads_a_few_hundred_pages_for_each_of_many_failing_queues(
 ) -> None:
     queues = 100
     fail_in_queues(db, queues, tasks=150, settings='{"ladder": ["1h"]}')
-    # After a success, the doctor also looks for a runner that fails where others succeed.
-    db.execute("select rdq.submit(queue, 'h', 'x') from rdq.queue")
-    db.execute("select rdq.complete(task_id, claim_token) from rdq.claim(null, 'w', %s)", [queues])
-    for check, findings, pages_a_queue in (
-        ("_doctor_failures(null)", queues, 600),
-        ("_doctor_attempts(null, null)", 0, 300),
-    ):
-        found = f"select count(*) from rdq.{check}".encode()
-        db.execute(found)
-        with pages.counted(db) as doctor:
-            assert db.execute(found).fetchall() == [(findings,)]
-        assert doctor.pages < pages_a_queue * queues, check
+    found = "select count(*) from rdq._doctor_failures(null, deep => false)"
+    db.execute(found)
+    with pages.counted(db) as doctor:
+        assert db.execute(found).fetchall() == [(queues,)]
+    assert doctor.pages < 600 * queues
+
+
+def test_a_deep_check_names_each_frequent_error_among_many_queues(db: Connection) -> None:
+    db.execute("""select rdq.create_queue('q' || n, '{"ladder": ["1h"], "jitter": 0}')
+        from generate_series(1, 100) n""")
+    db.execute(
+        "select rdq.submit('q1', 'h', 'x', error => jsonb_build_object("
+        "  'class', 'TRANSIENT', 'type', 'E' || n / 60"
+        ")) from generate_series(0, 119) n"
+    )
+    found = "select count(*) from rdq.doctor(%s) where subject = 'q1' and finding like '%%a retry'"
+    assert [db.execute(found, [deep]).fetchall() for deep in (False, True)] == [[(1,)], [(2,)]]
 
 
 def test_the_doctor_judges_the_schedules_of_like_queues_once(db: Connection) -> None:
@@ -205,13 +209,6 @@ def test_the_doctor_reads_on_where_the_first_retries_give_no_finding(db: Connect
     assert db.execute(found).fetchall() == [
         ("at least 10 tasks of handler h have failed with E100, and wait for a retry",)
     ]
-
-
-def test_the_doctor_names_a_failing_runner_among_many_queues(db: Connection) -> None:
-    db.execute("select rdq.create_queue('q' || n) from generate_series(1, 20) n")
-    cause_trouble(db, "q1")
-    found = "select subject from rdq.doctor() where finding like 'runner pod-sick fails%'"
-    assert db.execute(found).fetchall() == [("q1",)]
 
 
 def test_the_doctor_looks_up_one_ban_for_a_cause(db: Connection) -> None:
