@@ -7,7 +7,7 @@ import psycopg
 
 from rdq_runner.database.functions import Functions
 
-REVISION: Final = 45
+REVISION: Final = 46
 """The revision of this package's schema, which ``make revision`` raises."""
 
 FRONT: Final = "this is the front of a cluster, which only takes submits in SQL: connect to a node"

@@ -25,4 +25,4 @@ package rdq
 const Version = "0.8.0"
 
 // The rdq.revision() of this SDK, which a worker needs at its start.
-const neededRevision = 45
+const neededRevision = 46

@@ -28,7 +28,7 @@ begin
   ) then
     installed := rdq.revision();
   end if;
-  if installed < 45 then
+  if installed < 46 then
     set local rdq.upgrade_tables = '{dead}';
     set local rdq.upgrade_functions = on;
     execute $rdq_files$-- Begin: what every way of installing does first. It waits for other installations, and takes all locks.
@@ -2547,7 +2547,8 @@ as $$
     _exported, _facts, _fail, _fail_fast, _fail_first, _failed_attempt, _failed_before_its_policy, _failing_share,
     _failure_matches, _fair_share, _filter, _find_failing, _finding, _findings, _flow_settings, _follow, _follow_causes,
     _follow_failing, _follow_key, _follow_the_clock, _forbids_repeat, _forget_causes, _forget_lost_roles,
-    _forget_lost_tokens, _forget_places, _forget_selections, _free_places, _frequent_lanes, _go_on_recovering, _halted,
+    _forget_lost_tokens, _forget_places, _forget_selections, _free_places, _frequent_lanes, _fresh_letters,
+    _go_on_recovering, _halted,
     _has_calmed, _has_edited_dead, _has_healthy_peer, _has_host_triggers, _has_nothing_to_recover, _has_overdue,
     _has_passed_trial, _has_progress, _has_span, _has_time_literal, _head, _health, _hearten, _held_by, _hold_key,
     _hold_on, _hold_until_commit, _in_lane, _in_streaks, _is_behind, _is_blank, _is_busy_code, _is_callback_running,
@@ -3324,7 +3325,7 @@ $$;
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.45';
+return '0.2.46';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema, as a text. It is not the version of rdq. To compare schemas, call
@@ -25184,6 +25185,7 @@ declare
   -- them.
   whole constant text[] := '{cause,fingerprint,fingerprints,handler,error_type}';
   is_part constant boolean := patterns is not null or filter - whole ?| rdq._keys_by_lookup('cause_index');
+  has_conditions constant boolean := filter - whole - '{queue,dead_reason,except_reason}'::text[] <> '{}';
 begin
   -- A small group may be scattered among many other letters of its fingerprint. So read all of it through
   -- dead_by_cause, which the "order by" forces. For a large group, a walk from either end of dead_by_fingerprint soon
@@ -25195,7 +25197,8 @@ begin
     cross join lateral (
       select d.dead_at
       from rdq.dead d
-      where (d.queue, d.fingerprint, d.reason) = (q.queue, _group_ends.fingerprint, r.reason) and rdq._matches(d, filter, patterns)
+      where (d.queue, d.fingerprint, d.reason) = (q.queue, _group_ends.fingerprint, r.reason)
+        and case when has_conditions then rdq._matches(d, filter, null) else true end
       order by d.error_class, d.code_version, d.handler, d.error_type
       offset 0
     ) d;
@@ -25983,8 +25986,11 @@ begin
   returning n.* into before;
   if before.noted_at is null and cardinality(rdq._versions_of_cause(before.queue, before.fingerprint)) = 0 then
     raise sqlstate 'RD003' using
-      message = format('queue "%s" has no cause %s', queue, fingerprint),
-      hint = format('To see its causes: select * from rdq.causes where queue = %L;', queue);
+      message = format('no task of queue "%s" has died with the fingerprint %s', queue, fingerprint),
+      hint = format(
+        'A cause whose message has <*> takes a note for each of its fingerprints. '
+        'To see the causes: select * from rdq.causes where queue = %L;', queue
+      );
   end if;
   after := before;
   after.ticket_url := nullif(coalesce(ticket_url collate "C", before.ticket_url), '');
@@ -26605,25 +26611,27 @@ begin
     return;
   end if;
   return query
-  with ranked as materialized (
-    select q.queue, d.*
+  with stratum as materialized (
+    select q.queue, s.*
     from unnest(queues) q (queue)
-    -- Each queue is sorted by itself, so that the sorts fit into memory.
     cross join lateral (
-      select d.*, row_number() over stratum as place, count(*) over stratum as size
+      select count(*) as size, array_agg(d) as tickets
       from rdq._read_tickets(q.queue, rdq._lane_id(q.queue, lane)) d
-      window stratum as (
-        partition by uuid_hash(d.lane_id) & 63, d.due_at > soon, d.due_at > late, d.weight
-        order by uuid_hash(d.task_id) rows between unbounded preceding and unbounded following
-      )
-    ) d
+      group by uuid_hash(d.lane_id) & 63, d.due_at > soon, d.due_at > late, d.weight
+    ) s
   ),
   share as materialized (
-    select ceil(rdq._most_share(array(select r.size from ranked r where r.place = 1), most)) as most
+    select ceil(rdq._most_share(array(select s.size from stratum s), most)) as most
   )
-  select r.task_id, r.queue, r.lane_id, r.due_at, r.life, r.weight * greatest(r.size / s.most, 1)
-  from share s
-  join ranked r on r.place <= s.most;
+  select d.task_id, s.queue, d.lane_id, d.due_at, d.life, d.weight * greatest(s.size / m.most, 1)
+  from share m
+  cross join stratum s
+  cross join lateral (
+    select d.*
+    from unnest(s.tickets) d (task_id uuid, lane_id uuid, due_at timestamptz, life integer, weight double precision)
+    order by uuid_hash(d.task_id)
+    limit m.most
+  ) d;
 end
 $$;
 
@@ -26747,8 +26755,8 @@ begin
 end
 $$;
 
--- Returns the most tasks that the weights of _retrying() can add up to in a queue. That is infinity if it may draw a
--- sample, whose estimate can be too high.
+-- Returns the most tasks that the weights of _retry_sample() can add up to in a queue. That is infinity if it may look
+-- up only a sample, whose estimate can be too high.
 create or replace function rdq._most_retrying(queue text) returns double precision
 language plpgsql stable
 set enable_seqscan = off
@@ -26760,7 +26768,7 @@ as $$
 begin
   return (
     select case
-      when count(*) > rdq._most_tickets_read() or count(*) filter (where d.has_history) > rdq._most_tasks_drawn()
+      when count(*) > rdq._most_tickets_read() or count(*) filter (where d.has_history) > rdq._most_tasks_looked_up()
       then 'infinity' else count(*) filter (where d.has_history)::double precision
     end
     from (
@@ -26803,6 +26811,11 @@ $$;
 create or replace function rdq._most_tickets_read() returns integer
 language sql immutable
 return 10000;
+
+-- Returns up to how many tickets have their last attempt looked up without a sample.
+create or replace function rdq._most_tasks_looked_up() returns integer
+language sql immutable
+return 5000;
 
 -- Returns up to how many retrying tasks get a fingerprint without a sample.
 create or replace function rdq._most_tasks_drawn() returns integer
@@ -27118,9 +27131,7 @@ begin
 end
 $$;
 
--- Returns the retrying tasks that match a filter, in the queues that the caller may see: all of them, or a stratified
--- sample of about 1,000. weight is how many tasks a row stands for. is_sample says that tasks which may have the same
--- cause were left out. message is not redacted yet.
+-- Returns the rows of _retry_sample() with what a list shows of each. message is not redacted yet.
 create or replace function rdq._retrying(filter jsonb)
 returns table (
   task_id uuid,
@@ -27144,75 +27155,117 @@ set enable_nestloop = on
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
+begin
+  return query
+  select
+    r.task_id, r.queue, r.handler, (select rdq._clip(t.lane, 1024) from rdq.task t where t.id = r.task_id),
+    r.fingerprint, a.error_class, r.error_type, left(a.message, 200),
+    case r.attempt_no when 1 then r.failed_at else rdq._failing_since(r.task_id, r.life, r.is_release) end,
+    r.failed_at, r.due_at, h.held_by, r.weight, r.is_sample
+  from rdq._retry_sample(filter) r
+  cross join lateral (
+    select a.error_class, a.message from rdq.attempt a
+    where (a.task_id, a.attempt_no) = (r.task_id, r.attempt_no) limit 1
+  ) a
+  cross join lateral rdq._hold_reason(r.queue, r.lane_id) h (held_by);
+end
+$$;
+
+-- Returns the retrying tasks that match a filter, in the queues that the caller may see: all of them, or a stratified
+-- sample of about 1,000. weight is how many tasks a row stands for. is_sample says that tasks which may have the same
+-- cause were left out. attempt_no is that of _causing_attempt().
+create or replace function rdq._retry_sample(filter jsonb)
+returns table (
+  task_id uuid, queue text, handler text, lane_id uuid, life integer, attempt_no integer, is_release boolean,
+  fingerprint text, error_type text, failed_at timestamptz, due_at timestamptz, weight double precision,
+  is_sample boolean
+)
+language plpgsql stable
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
 declare
   queues constant text[] := coalesce(
     rdq._queues_within(filter, rdq._queue_patterns('viewer')), array(select q.queue from rdq.queue q)
   );
-  conditions constant jsonb := rdq._live_filter(filter);
+  conditions constant jsonb := rdq._live_filter(filter) - 'queue';
+  has_conditions constant boolean := conditions <> '{}';
+  names_causes constant boolean := filter ?| '{fingerprint,fingerprints}';
 begin
   return query
-  with failed as materialized (
+  with ticket as materialized (
+    select d.* from rdq._sample_tickets(queues, filter ->> 'lane', rdq._most_tasks_looked_up()) d
+  ),
+  -- error_hash is the same for tasks that have failed in the very same way, as many do in an outage.
+  failed as materialized (
     select
-      d.*, t.handler, t.lane, a.error_type, dense_rank() over stratum as stratum,
-      count(*) over (partition by d.queue, t.handler, a.error_type, d.lane_id) as size
-    from (
-      select d.*, bool_or(d.weight <> 1) over (partition by d.queue) as is_sample
-      from rdq._sample_tickets(queues, filter ->> 'lane', 5000) d
-    ) d
+      d.*, t.handler, a.error_type, a.attempt_no, a.outcome, a.finished_at,
+      hash_record_extended(
+        row(a.message, a.stack, t.handler, a.error_type, a.outcome, a.detail ->> 'rdq_cause', a.queue), 0
+      ) as error_hash
+    from ticket d
     cross join lateral rdq._causing_attempt(d.task_id, d.life) a
-    cross join lateral (
-      select t.handler, rdq._clip(t.lane, 1024) as lane from rdq.task t where t.id = d.task_id limit 1
-    ) t
-    where rdq._matches(rdq._as_letter(d.task_id, d.queue, t.handler, d.life, d.lane_id, a), conditions, null)
-    window stratum as (order by d.queue, t.handler, a.error_type, d.lane_id)
+    cross join lateral (select t.handler from rdq.task t where t.id = d.task_id limit 1) t
+    where case when has_conditions
+      then rdq._matches(rdq._as_letter(d.task_id, d.queue, t.handler, d.life, d.lane_id, a), conditions, null)
+      else true
+    end
+  ),
+  stratum as materialized (
+    select f.queue, f.handler, f.error_type, f.lane_id, count(*) as size, sum(f.weight) as weight,
+      array_agg(f) as tasks
+    from failed f
+    where (select count(*) from failed) > rdq._most_tasks_drawn()
+    group by 1, 2, 3, 4
   ),
   share as materialized (
-    select rdq._most_share(array(select min(f.size) from failed f group by f.stratum), rdq._most_tasks_drawn()) as most
+    select rdq._most_share(array(select s.size from stratum s), rdq._most_tasks_drawn()) as most
   ),
-  -- A systematic sample: each task's chance of being drawn is added to a running sum, and a task is drawn where that
-  -- sum passes a whole number. So the weights of a stratum add up to its size, even if there are more strata than tasks
-  -- to draw.
   drawn as materialized (
-    select f.*
+    select f.*, 1::double precision as scale, false as is_thinned from failed f where not exists (select from stratum)
+    union all
+    -- A systematic sample: the chances of the strata are added to a running sum, and each gets a task for every whole
+    -- number that it passes. So it is fair even if there are more strata than tasks to draw. The weights of a handler
+    -- and an error type are then scaled to add up to what they were, which _most_retrying() relies on.
+    select
+      f.*, s.total / sum(f.weight / s.chance) over (partition by f.queue, f.handler, f.error_type) / s.chance,
+      s.is_thinned
     from (
       select
-        f.*, c.chance, bool_or(c.chance < 1) over (partition by f.queue, f.handler, f.error_type) as is_thinned,
-        0.5 + sum(c.chance) over (order by f.stratum, uuid_hash_extended(f.task_id, 1) rows unbounded preceding) as reached
-      from failed f
-      cross join lateral (select least((select s.most from share s) / f.size, 1) as chance) c
+        s.tasks, c.chance, bool_or(c.chance < 1) over family as is_thinned, sum(s.weight) over family as total,
+        0.5 + sum(c.chance * s.size) over earlier - c.chance * s.size as reached
+      from stratum s
+      cross join lateral (select least((select m.most from share m) / s.size, 1) as chance) c
+      window family as (partition by s.queue, s.handler, s.error_type),
+        earlier as (order by s.queue, s.handler, s.error_type, s.lane_id rows unbounded preceding)
+    ) s
+    cross join lateral (
+      select f.*
+      from unnest(s.tasks) f (
+        task_id uuid, queue text collate "C", lane_id uuid, due_at timestamptz, life integer, weight double precision,
+        handler text collate "C", error_type text collate "C", attempt_no integer, outcome text collate "C",
+        finished_at timestamptz, error_hash bigint
+      )
+      order by uuid_hash_extended(f.task_id, 1)
+      limit case when s.chance < 1 then floor(s.reached + s.chance * cardinality(s.tasks)) - floor(s.reached) end
     ) f
-    where f.chance = 1 or floor(f.reached) > floor(f.reached - f.chance)
-  ),
-  -- In an outage many tasks fail in the very same way, and one fingerprint does for all of them.
-  alike as materialized (
-    select
-      d.task_id, d.queue, d.handler, d.lane, d.lane_id, d.life, d.due_at, d.weight / d.chance as weight,
-      d.is_sample or d.is_thinned as is_sample, a::rdq.attempt as attempt, first_value(d.task_id) over same as model
-    from drawn d
-    cross join lateral rdq._causing_attempt(d.task_id, d.life) a
-    window same as (
-      partition by a.message collate "C", a.stack collate "C", d.handler, a.error_type, a.outcome,
-        a.detail ->> 'rdq_cause' collate "C", a.queue
-    )
   ),
   named as materialized (
-    select
-      d.task_id, d.queue, d.handler, d.lane, d.lane_id, d.life,
-      min(case when d.task_id = d.model then rdq._cause_of(d.handler, d.attempt, null) end)
-        over (partition by d.model) as fingerprint,
-      (d.attempt).error_class, coalesce((d.attempt).error_type, nullif((d.attempt).outcome, 'FAILED')) as error_type,
-      left((d.attempt).message, 200) as message, (d.attempt).finished_at, d.due_at, d.weight, d.is_sample,
-      (d.attempt).outcome = 'RELEASED' as is_release, (d.attempt).attempt_no
-    from alike d
+    select d.*, min((
+      select rdq._cause_of(d.handler, a, null) collate "C"
+      from rdq.attempt a
+      where (a.task_id, a.attempt_no) = (d.task_id, d.attempt_no)
+    )) filter (where d.place = 1) over (partition by d.error_hash) as fingerprint
+    from (select d.*, row_number() over (partition by d.error_hash) as place from drawn d) d
   )
   select
-    n.task_id, n.queue, n.handler, n.lane, n.fingerprint,
-    n.error_class, n.error_type, n.message,
-    case when n.attempt_no = 1 then n.finished_at else rdq._failing_since(n.task_id, n.life, n.is_release) end,
-    n.finished_at, n.due_at, h.held_by, n.weight, n.is_sample
+    n.task_id, n.queue, n.handler, n.lane_id, n.life, n.attempt_no, n.outcome = 'RELEASED', n.fingerprint,
+    coalesce(n.error_type, nullif(n.outcome, 'FAILED')), n.finished_at, n.due_at, n.weight * n.scale,
+    n.is_thinned or (n.queue in (select d.queue from ticket d where d.weight <> 1)) is true
   from named n
-  cross join lateral rdq._hold_reason(n.queue, n.lane_id) h (held_by)
-  where starts_with(n.fingerprint collate "C", coalesce(filter ->> 'fingerprint', ''))
+  where not names_causes or starts_with(n.fingerprint, coalesce(filter ->> 'fingerprint', ''))
     and (not filter ? 'fingerprints' or n.fingerprint = any (
       (select rdq._selected_fingerprints(filter, array_agg(n.fingerprint), array_agg(n.task_id)) from named n)::text[]
     ));
@@ -27609,7 +27662,7 @@ begin
     from (
       select a.* from rdq._archived_fingerprints(queue) a where not coalesce(names ? a.fingerprint, false)
       union all
-      select r.fingerprint, r.task_id from rdq._retrying(jsonb_build_object('queue', queue)) r
+      select r.fingerprint, r.task_id from rdq._retry_sample(jsonb_build_object('queue', queue)) r
       where members = '{}' or exists (select from rdq.archived a where a.queue = _cause_members.queue collate "C")
     ) a;
     if members = '{}' then
@@ -27751,7 +27804,7 @@ $$;
 --
 --   fold      to show several look-alike fingerprints as one cause (fold.sql)
 --   members   the fingerprints of a cause. One that is not folded has a single member, which is also its name
---   sample    up to about 1,000 retrying tasks of a queue, each with a weight (_retrying() in retrying.sql)
+--   sample    up to about 1,000 retrying tasks of a queue, each with a weight (_retry_sample() in retrying.sql)
 --
 -- Causes are not stored, but computed for each queue at each call. Lists and filters agree on them because all fold the
 -- same fingerprints, in _members(): those of the queue's dead letters, and those of its sample. If a later query finds
@@ -27904,26 +27957,31 @@ begin
     order by t.tasks desc, t.queue limit max_rows / causes_a_queue + 1
   ),
   first_sample as materialized (
-    select r.* from first_queue q cross join lateral rdq._retrying(jsonb_build_object('queue', q.queue)) r
+    select r.* from first_queue q cross join lateral rdq._retry_sample(jsonb_build_object('queue', q.queue)) r
   ),
-  -- In the other queues, all tasks that may be retrying could be in any one family.
-  family as materialized (
-    select
-      t.queue, t.tasks, floor(max(f.tasks)) as at_least, ceil(coalesce(sum(f.tasks), 0)) as known,
-      ceil(coalesce(sum(f.tasks), 0)) + t.tasks as at_most
+  -- The families by their dead letters, and in those first queues by their samples too.
+  known as materialized (
+    select p.queue, floor(max(p.tasks)) as at_least, ceil(sum(p.tasks)) as tasks
     from (
-      select t.queue, case when t.queue in (select q.queue from first_queue q) then 0 else t.tasks end from tried t
-    ) t (queue, tasks)
-    left join (
-      select p.queue, min(p.handler) as handler, min(p.error_type) as error_type, sum(p.tasks) as tasks
+      select p.queue, p.handler, p.error_type, p.tasks from dead_print p where p.queue not in (table first_queue)
+      union all
+      select p.queue, min(p.handler), min(p.error_type), sum(p.tasks)
       from (
-        table dead_print
+        select p.* from dead_print p where (p.queue in (table first_queue)) is true
         union all
         select s.queue, s.fingerprint, s.handler, s.error_type, s.weight from first_sample s
       ) p
       group by p.queue, p.fingerprint
-    ) f on f.queue = t.queue
-    group by t.queue, t.tasks, f.handler, f.error_type
+    ) p
+    group by p.queue, p.handler, p.error_type
+  ),
+  -- In the other queues, all tasks that may be retrying could be in any one family.
+  family as materialized (
+    select t.queue, t.tasks, k.at_least, coalesce(k.tasks, 0) as known, coalesce(k.tasks, 0) + t.tasks as at_most
+    from (
+      select t.queue, case when t.queue in (table first_queue) then 0 else t.tasks end from tried t
+    ) t (queue, tasks)
+    left join known k on k.queue = t.queue
   ),
   bar as materialized (
     select coalesce((
@@ -27932,18 +27990,20 @@ begin
       order by o.at_least desc offset max_rows - 1 limit 1
     ), 0) as tasks
   ),
+  -- The queues that may have a cause on the page.
+  contender as materialized (
+    select f.queue, f.tasks, max(f.known) as dead
+    from family f
+    where f.at_most >= (select b.tasks from bar b)
+    group by 1, 2
+  ),
   to_sample as materialized (
     select q.queue
-    from (
-      select f.queue, f.tasks, max(f.known) as dead
-      from family f
-      where f.tasks > 0 and f.at_most >= (select b.tasks from bar b)
-      group by 1, 2
-      offset 0
-    ) q
+    from contender q
     cross join bar b
     -- A family has only one handler, and to count those costs far less than a sample.
     where case
+      when q.tasks = 0 then false
       when q.tasks = 'infinity' or q.dead + 1 >= b.tasks then true
       else q.dead + rdq._most_of_one_handler(q.queue) >= b.tasks
     end
@@ -27951,7 +28011,7 @@ begin
   sample as materialized (
     table first_sample
     union all
-    select r.* from to_sample q cross join lateral rdq._retrying(jsonb_build_object('queue', q.queue)) r
+    select r.* from to_sample q cross join lateral rdq._retry_sample(jsonb_build_object('queue', q.queue)) r
   ),
   retrying as materialized (
     select s.*
@@ -27960,7 +28020,7 @@ begin
     union all
     select r.*
     from to_sample q
-    cross join lateral rdq._retrying(visible || jsonb_build_object('queue', q.queue)) r
+    cross join lateral rdq._retry_sample(visible || jsonb_build_object('queue', q.queue)) r
     where has_retrying and is_narrowed
   ),
   to_fold as materialized (
@@ -27968,7 +28028,8 @@ begin
     from (
       select p.queue, p.fingerprint, min(p.handler) as handler, min(p.error_type) as error_type, sum(p.tasks) as tasks
       from (
-        table dead_print
+        select p.* from dead_print p
+        where p.queue not in (select t.queue from tried t except select c.queue from contender c)
         union all
         select r.queue, r.fingerprint, r.handler, r.error_type, r.weight from retrying r
       ) p
@@ -27980,16 +28041,15 @@ begin
   candidate as materialized (
     select f.queue, unnest(f.prints) as fingerprint from to_fold f
   ),
-  part (queue, fingerprint, lane_id, reason, code_version, failing, dead, is_sample, held_by, first_at, last_at)
+  part (queue, fingerprint, lane_id, reason, code_version, failing, dead, is_sample, first_at, last_at)
   as materialized (
     select
       l.queue, l.fingerprint, l.lane_id, l.reason, l.code_version, 0::double precision, l.dead,
-      false, null::text, l.first_at, l.last_at
+      false, l.first_at, l.last_at
     from letters l
     where ((l.queue, l.fingerprint) in (table candidate)) is true
     union all
-    select r.queue, r.fingerprint, rdq._lane_id(r.queue, r.lane), null, null, r.weight, 0,
-      r.is_sample, r.held_by, null, null
+    select r.queue, r.fingerprint, r.lane_id, null, null, r.weight, 0, r.is_sample, null, null
     from retrying r
     where ((r.queue, r.fingerprint) in (table candidate)) is true
   ),
@@ -28029,7 +28089,6 @@ begin
     from (
       select
         n.queue, n.cause, round(sum(n.failing))::bigint as failing, sum(n.dead)::bigint as dead, not bool_or(n.is_sample) as exact,
-        array_agg(n.held_by) filter (where n.held_by is not null) as holds, array_agg(n.failing) filter (where n.held_by is not null) as weights,
         coalesce(array_agg(distinct n.code_version) filter (where n.code_version is not null), '{}') as versions
       from named n
       group by 1, 2
@@ -28060,10 +28119,19 @@ begin
       p.fingerprint, array[p.queue], p.reasons, p.dead, of_dead - 'fingerprints' || jsonb_build_object('queue', p.queue), null, p.first_at, p.last_at
     ) e
     union all
-    select r.queue, ((table page_print) ->> (r.fingerprint || r.queue)) collate "C", r.fingerprint, 0, r.task_id,
-      r.handler, r.error_type, r.message, r.first_failed_at, r.failed_at
-    from retrying r
-    where (table page_print) ? (r.fingerprint || r.queue)
+    select
+      r.queue, ((table page_print) ->> (r.fingerprint || r.queue)) collate "C", r.fingerprint, 0, r.task_id, r.handler,
+      r.error_type,
+      (select left(a.message, 200) from rdq.attempt a where (a.task_id, a.attempt_no) = (r.task_id, r.attempt_no)),
+      r.first_at, r.failed_at
+    from (
+      select distinct on (r.queue collate "C", r.fingerprint collate "C") r.*, min(
+        case r.attempt_no when 1 then r.failed_at else rdq._failing_since(r.task_id, r.life, r.is_release) end
+      ) over (partition by r.queue collate "C", r.fingerprint collate "C") as first_at
+      from retrying r
+      where (table page_print) ? (r.fingerprint || r.queue)
+      order by r.queue collate "C", r.fingerprint collate "C", r.failed_at desc, r.task_id desc
+    ) r
   ),
   described as (
     select
@@ -28071,6 +28139,14 @@ begin
       (array_agg(p.message order by p.dead desc, p.last_at desc))[1] as message,
       (array_agg(p.fingerprint order by p.dead desc, p.fingerprint))[1] as largest, max(p.last_at) filter (where p.dead > 0) as last_dead_at
     from print p
+    group by 1, 2
+  ),
+  held as (
+    select n.queue, n.cause, rdq._count_holds(array_agg(h.held_by), array_agg(n.failing)) as holds
+    from (
+      select n.queue, n.cause, n.lane_id, sum(n.failing) as failing from on_page n where n.failing > 0 group by 1, 2, 3
+    ) n
+    cross join lateral rdq._hold_reason(n.queue, n.lane_id) h (held_by)
     group by 1, 2
   ),
   laned (queue, cause, lane_id, tasks) as (
@@ -28104,10 +28180,11 @@ begin
       cross join rdq._lane_name(t.id) w (whole)
       cross join rdq._clip(w.whole, 1024) n (lane)
     ),
-    rdq._count_holds(s.holds, s.weights), s.versions, d.first_at, d.last_at, rdq._is_growing(d.last_dead_at) is true,
+    coalesce(h.holds, '{}'), s.versions, d.first_at, d.last_at, rdq._is_growing(d.last_dead_at) is true,
     concat_ws(' ', s.failing + s.dead, s.cause, s.queue)
   from shown s
   join described d on (d.queue, d.cause) = (s.queue, s.cause)
+  left join held h on (h.queue, h.cause) = (s.queue, s.cause)
   left join in_lanes l on (l.queue, l.cause) = (s.queue, s.cause)
   left join (
     select m.queue, m.cause, min(m.pattern) as pattern, array_agg(m.fingerprint order by m.fingerprint) as prints from member m group by 1, 2
@@ -28281,7 +28358,9 @@ begin
     return null;
   end if;
   select jsonb_object_agg(m.fingerprint, m.cause), count(distinct m.cause) < count(*) into names, has_folded
-  from (select array_agg(r.fingerprint), array_agg(r.task_id) from rdq._retrying(jsonb_build_object('queue', queue)) r) r (prints, ids)
+  from (
+    select array_agg(r.fingerprint), array_agg(r.task_id) from rdq._retry_sample(jsonb_build_object('queue', queue)) r
+  ) r (prints, ids)
   cross join lateral rdq._members(queue collate "C", r.prints, r.ids, families => null) m;
   if not (unsampled and has_folded) then
     return names;
@@ -28461,7 +28540,7 @@ begin
     union all
     select d.task_id from rdq._newest_dead(rdq._redrivable(visible), patterns, 2500) d where (select count(*) from oldest) = 2500
     union all
-    select r.task_id from rdq._retrying(visible) r where not visible ?| rdq._keys_of_letters()
+    select r.task_id from rdq._retry_sample(visible) r where not visible ?| rdq._keys_of_letters()
   )) c;
 end
 $$;
@@ -29754,9 +29833,9 @@ begin
       from letter l
       where l.queue = name and l.reason <> 'CANCELLED' and (narrowing = '{}' or rdq._matches(l, narrowing, null))
       union all
-      select r.task_id, rdq._destination(name, (select d.lane_id from rdq.due d where d.task_id = r.task_id), r.handler), r.fingerprint,
-        r.failed_at, 0, r.weight, r.is_sample
-      from rdq._retrying(filter || jsonb_build_object('queue', name)) r
+      select r.task_id, rdq._destination(name, r.lane_id, r.handler), r.fingerprint, r.failed_at, 0, r.weight,
+        r.is_sample
+      from rdq._retry_sample(filter || jsonb_build_object('queue', name)) r
       where not filter ?| rdq._keys_of_letters() and not rdq._is_out(r.task_id)
     ),
     newest as materialized (
@@ -41306,8 +41385,10 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   began_at constant timestamptz := (select r.began_at from rdq.run r where r.run_id = redrive_id);
-  whole_in constant jsonb := rdq._whole_in();
 begin
+  if retrying is null and max_dead = 0 then
+    return '[]';
+  end if;
   return (
     with task as (
       select r.task_id, o.life, null::text as reason, null::text as fingerprint
@@ -41326,7 +41407,7 @@ begin
       select
         k.task_id, k.reason is not null as dead, coalesce(k.fingerprint, c.fingerprint) collate "C" as fingerprint,
         coalesce((latest.attempt).error_type, nullif((latest.attempt).outcome, 'FAILED'), k.reason) collate "C" as error_type,
-        rdq._shown_message(left((latest.attempt).message, 200), t.queue, whole_in) collate "C" as message,
+        left((latest.attempt).message, 200) as message, t.queue,
         c.fingerprint = rdq._cause_of(t.handler, earlier.attempt, k.reason) or (
           ((latest.attempt).stack is null) <> ((earlier.attempt).stack is null)
           and (latest.attempt).error_type = (earlier.attempt).error_type
@@ -41350,13 +41431,19 @@ begin
         from rdq._fatal_attempt(t.sent_id, k.reason, before_life => k.life, before_time => began_at) a
       ) earlier on true
       cross join lateral (select rdq._cause_of(t.handler, latest.attempt, k.reason) offset 0) c (fingerprint)
+    ),
+    -- What _whole_in() says of these queues. That function reads all queues, and a list would call it for each run.
+    whole (queues) as materialized (
+      select coalesce(jsonb_object_agg(q.queue, true) filter (where rdq._sees_whole_payloads(q.queue)), '{}')
+      from (select distinct f.queue from failure f) q
     )
     select coalesce(jsonb_agg(to_jsonb(g) order by g.count desc, g.fingerprint, g.dead, g.same_cause), '[]')
     from (
       select
-        f.fingerprint, f.error_type, min(f.message) as message, f.dead, f.same_cause, count(*) as count,
-        array_agg(f.task_id order by f.task_id) as task_ids
+        f.fingerprint, f.error_type, min(rdq._shown_message(f.message, f.queue, w.queues) collate "C") as message,
+        f.dead, f.same_cause, count(*) as count, array_agg(f.task_id order by f.task_id) as task_ids
       from failure f
+      cross join whole w
       group by f.fingerprint, f.error_type, f.dead, f.same_cause
     ) g
   );
@@ -41404,16 +41491,21 @@ as $$
 declare
   patterns constant text[] := rdq._queue_patterns('viewer');
   cause constant text collate "C" := rdq._only_fingerprint(filter);
-  whole_in constant jsonb := rdq._whole_in();
-  narrowed constant jsonb := jsonb_strip_nulls(jsonb_build_object(
-    'queue', filter ->> 'queue', 'lane', filter ->> 'lane', 'message', filter ->> 'message', 'whole_in', whole_in
-  ));
+  narrowed jsonb;
 begin
-  return case when filter ?| '{fingerprint,cause}' then coalesce(
+  if (filter ?| '{fingerprint,cause}') is not true then
+    return null;
+  end if;
+  narrowed := jsonb_strip_nulls(jsonb_build_object(
+    'queue', filter ->> 'queue', 'lane', filter ->> 'lane', 'message', filter ->> 'message',
+    -- _whole_in() reads all queues, and _matches() needs it only for a message.
+    'whole_in', case when filter ? 'message' then rdq._whole_in() end
+  ));
+  return coalesce(
     (
       select concat(
         coalesce(d.error_type, d.reason), ' in ', d.handler,
-        ': ' || nullif(rdq._one_line(rdq._shown_message(d.message, d.queue, whole_in)), '')
+        ': ' || nullif(rdq._one_line(rdq._shown_message(d.message, d.queue)), '')
       )
       from rdq._newest_of_cause(cause, 'infinity', 100) d
       where rdq._matches(d, narrowed, patterns)
@@ -41426,7 +41518,7 @@ begin
       cross join lateral rdq._counts_of_cause(q.queue, f.member, '-infinity') c
       limit 1
     )
-  ) end;
+  );
 end
 $$;
 
@@ -41623,13 +41715,17 @@ language plpgsql stable
 -- Runs with the planner settings of run_status().
 as $$
 declare
-  is_any_queue_held constant boolean := exists (select from rdq.queue q where rdq._queue_block(q) is not null);
   causes text[] := array(
     select w.cause
     from (select o.task_id from rdq.redriven o where o.redrive_id = run.run_id and o.outcome is null limit 200) o
     cross join lateral (select w.cause from rdq._waiting_causes(o.task_id) w limit 1) w
-    where (is_any_queue_held or (select d.lane_id from rdq.due d where d.task_id = o.task_id) is not null)
-      and w.cause not in ('ready', 'scheduled', 'backoff', 'locked')
+    -- Only a task in a lane, or in a queue that is paused or full, can be held up.
+    where (
+      select d.lane_id is not null or rdq._queue_block(q) is not null
+      from rdq.due d
+      join rdq.queue q on q.queue = d.queue
+      where d.task_id = o.task_id
+    ) and w.cause not in ('ready', 'scheduled', 'backoff', 'locked')
   );
 begin
   if causes = '{}' and run.verb = 'redrive' and run.state = 'RUNNING' then
@@ -47508,7 +47604,8 @@ select
   (a.counts).retrying_estimated,
   (a.counts).succeeded_per_minute
 from rdq.queue q
-join rdq._queue_counts c on c.queue = q.queue
+-- With "offset 0", each count is made once, and not for each column that uses it.
+cross join lateral (select c.* from rdq._queue_counts c where c.queue = q.queue offset 0) c
 -- With "offset 0", the function is called once for all four columns, and not at all if none of them is selected.
 cross join lateral (select rdq._visible_activity(q.queue) as counts offset 0) a
 cross join lateral (
@@ -48702,25 +48799,10 @@ begin
   perform rdq._require('viewer', queue), rdq._check_named_lane(queue, lane);
   settings := rdq._queue(queue);
   return query
-  select
-    (select count(*) from rdq._running(settings.queue, its_id, moment)),
-    w.waiting,
-    case settings.lane_order when 'strict' then (select h.task_id from rdq._head_of(settings, its_id) h) else w.oldest_id end,
-    (select t.at from rdq.turn t where t.lane_id = its_id order by t.at limit 1),
-    coalesce(b.blocked_by, rdq._queue_block(settings)), g.open_until, b.until,
-    case
-      when g.open_until > moment then 'OPEN'
-      when rdq._is_half_open(g, moment) then case when g.open_until is null then 'RAMPING' else 'PROBING' end
-      when settings.breaker is not null then 'CLOSED'
-    end,
-    w.oldest_due_at,
-    (select count(*) from (select from rdq.dead x where x.lane_id = its_id limit 1000) x),
-    r.max_running, r.per_second, r.burst, r.quantum, r.weight, case when b.blocked_by = 'paused' then r.pause_reason end,
-    coalesce((select rdq._own_settings(o) - '{paused_until,pause_reason}'::text[] from rdq.lane o where o.lane_id = its_id), '{}')
-  from rdq._lane_settings(settings, its_id) r
-  cross join rdq._lane_block(settings, its_id) b
-  cross join rdq._lane_backlog(its_id) w
-  left join rdq.gate g on g.lane_id = its_id;
+  select s.*
+  from rdq._lane_block(settings, its_id) b
+  left join rdq._gate_of(its_id) g on true
+  cross join lateral rdq._status_of_lane(settings, its_id, g.gate, b.blocked_by, b.until, moment) s;
 end
 $$;
 
@@ -48746,17 +48828,10 @@ begin
   perform rdq._require('viewer', queue), rdq._check_named_lane(queue, lane);
   settings := rdq._queue(queue);
   return query
-  select
-    rdq._decide_lane_state(
-      settings, b.blocked_by, g, moment, succeeded_at => a.succeeded_at,
-      is_known => a.attempts > 0 or rdq._lane_name(its_id) is not null
-        or (select true from rdq.lane o where o.lane_id = its_id) is not null,
-      is_failing => rdq._is_failing(settings.queue, a.attempts, a.failed)
-    ),
-    a.attempts, a.failed, a.error_type
+  select h.*
   from rdq._lane_block(settings, its_id) b
-  cross join rdq._last_attempts(settings, its_id) a
-  left join rdq.gate g on g.lane_id = its_id;
+  left join rdq._gate_of(its_id) g on true
+  cross join lateral rdq._health_of_lane(settings, its_id, g.gate, b.blocked_by, moment) h;
 end
 $$;
 
@@ -48780,6 +48855,60 @@ with the oldest. `failed` counts those that did not succeed, whatever their clas
 
 Errors: RD001, RD002, RD007.';
 
+-- Returns the row of lane_status(). block and until are those of _lane_block().
+create or replace function rdq._status_of_lane(
+  settings rdq.queue, its_id uuid, gate rdq.gate, block text, until timestamptz, moment timestamptz
+) returns table (
+  running bigint, waiting bigint, head_task_id uuid, next_turn_at timestamptz, blocked_by text, open_until timestamptz,
+  blocked_until timestamptz, breaker text, oldest_due_at timestamptz, dead bigint, max_running integer,
+  per_second double precision, burst integer, quantum integer, weight integer, pause_reason text, own_settings jsonb
+)
+language sql stable
+-- The planner inlines this function into the calling query.
+as $$
+  select
+    (select count(*) from rdq._running(settings.queue, its_id, moment)),
+    w.waiting,
+    case settings.lane_order
+      when 'strict' then (select h.task_id from rdq._head_of(settings, its_id) h)
+      else (select d.task_id from rdq.due d where d.lane_id = its_id order by d.due_at limit 1)
+    end,
+    (select t.at from rdq.turn t where t.lane_id = its_id order by t.at limit 1),
+    coalesce(block, rdq._queue_block(settings)), gate.open_until, until,
+    case
+      when gate.open_until > moment then 'OPEN'
+      when rdq._is_half_open(gate, moment) then case when gate.open_until is null then 'RAMPING' else 'PROBING' end
+      when settings.breaker is not null then 'CLOSED'
+    end,
+    w.oldest_due_at,
+    (select count(*) from (select from rdq.dead x where x.lane_id = its_id limit 1000) x),
+    r.max_running, r.per_second, r.burst, r.quantum, r.weight, case when block = 'paused' then r.pause_reason end,
+    coalesce(
+      (select rdq._own_settings(o) - '{paused_until,pause_reason}'::text[] from rdq.lane o where o.lane_id = its_id),
+      '{}'
+    )
+  from rdq._lane_settings(settings, its_id) r
+  cross join rdq._lane_waiting(its_id) w
+$$;
+
+-- Returns the row of lane_health(). blocked_by is that of _lane_block().
+create or replace function rdq._health_of_lane(
+  settings rdq.queue, its_id uuid, gate rdq.gate, blocked_by text, moment timestamptz
+) returns table (state text, attempts bigint, failed bigint, error_type text)
+language sql stable
+-- The planner inlines this function into the calling query.
+as $$
+  select
+    rdq._decide_lane_state(
+      settings, blocked_by, gate, moment, succeeded_at => a.succeeded_at,
+      is_known => a.attempts > 0 or rdq._lane_name(its_id) is not null
+        or (select true from rdq.lane o where o.lane_id = its_id) is not null,
+      is_failing => rdq._is_failing(settings.queue, a.attempts, a.failed)
+    ),
+    a.attempts, a.failed, a.error_type
+  from rdq._last_attempts(settings, its_id) a
+$$;
+
 -- Decides the state of lane_health(). blocked_by is that of _lane_block(), and succeeded_at that of _last_attempts().
 create or replace function rdq._decide_lane_state(
   settings rdq.queue, blocked_by text, gate rdq.gate, moment timestamptz, is_known boolean, is_failing boolean,
@@ -48800,19 +48929,13 @@ return case
   )
 end;
 
--- Returns one row with the waiting tasks of a lane, counted up to 1000, and the one that is due first.
-create or replace function rdq._lane_backlog(lane_id uuid)
-returns table (waiting bigint, oldest_id uuid, oldest_due_at timestamptz)
+-- Returns one row with the waiting tasks of a lane, counted up to 1000, and when the first of them is due.
+create or replace function rdq._lane_waiting(lane_id uuid) returns table (waiting bigint, oldest_due_at timestamptz)
 language sql stable
--- The planner inlines this function into the calling query. Reads the index due_by_seq and due_by_lane.
+-- The planner inlines this function into the calling query. Reads only the index due_by_lane.
 as $$
-  select
-    (select count(*) from (select from rdq.due d where d.lane_id = _lane_backlog.lane_id order by d.seq limit 1000) d),
-    o.task_id, o.due_at
-  from (select) one
-  left join (
-    select d.task_id, d.due_at from rdq.due d where d.lane_id = _lane_backlog.lane_id order by d.due_at limit 1
-  ) o on true
+  select count(*), min(d.due_at)
+  from (select d.due_at from rdq.due d where d.lane_id = _lane_waiting.lane_id order by d.due_at limit 1000) d
 $$;
 
 -- Tells whether a lane is failing: more than half of its last attempts have failed. Never in a queue that sends its
@@ -48861,16 +48984,14 @@ begin
   end if;
   return query
   select n.lane
-  from rdq._lanes_in_use(rdq._queue(queue), only_stopped => false) l
+  from rdq._lanes_in_use(rdq._queue(queue)) l
   cross join lateral (select coalesce(l.lane, rdq._lane_name(l.lane_id)) offset 0) n (lane)
   where n.lane is not null;
 end
 $$;
 
 -- Returns the lanes of a queue that are in use or need attention. lane is null where only _lane_name() knows it.
--- With only_stopped, it returns just those that a dead letter or a breaker may have stopped, and visits no other.
-create or replace function rdq._lanes_in_use(settings rdq.queue, only_stopped boolean)
-returns table (lane_id uuid, lane text)
+create or replace function rdq._lanes_in_use(settings rdq.queue) returns table (lane_id uuid, lane text)
 language plpgsql stable
 -- Runs with the planner settings of its callers.
 as $$
@@ -48881,15 +49002,10 @@ begin
     select g.lane_id, g.lane from rdq.gate g
     where g.queue = settings.queue and g.open_until is not null and g.lane is not null
     union all select unnest(rdq._lanes_with('blocking', settings.queue)), null where rdq._waits_for_dead(settings)
-    union all
-    select o.*
-    from (
-      select o.lane_id, o.lane from rdq.lane o where o.queue = settings.queue
-      union all select unnest(rdq._pending_lanes(settings.queue, most => null)), null
-      union all select l.lane_id, null from rdq.lease l where l.queue = settings.queue and l.lane_id is not null
-      union all select unnest(rdq._dying_lanes(settings)), null
-    ) o
-    where not only_stopped
+    union all select o.lane_id, o.lane from rdq.lane o where o.queue = settings.queue
+    union all select unnest(rdq._pending_lanes(settings.queue, most => null)), null
+    union all select l.lane_id, null from rdq.lease l where l.queue = settings.queue and l.lane_id is not null
+    union all select unnest(rdq._dying_lanes(settings)), null
   ) l
   group by l.lane_id;
 end
@@ -49065,8 +49181,8 @@ comment on function rdq.lane_stats() is
 --
 -- No counter says how many tasks a lane has, since every submit and claim would have to write it. So one pass reads a
 -- few index entries of each lane, to rank it. Only the lanes that are returned get a name, a status and a health.
--- The lanes that a dead letter or a breaker has stopped come first, and have indexes of their own. If they fill the
--- list, no other is read.
+-- The lanes that a dead letter or a breaker has stopped come first, and have indexes of their own, so only their
+-- waiting tasks are read to rank them. If they fill the list, no other lane is read.
 
 create or replace function rdq.lane_list(
   only_queue text default null, blocked boolean default false, max_rows bigint default 100
@@ -49079,6 +49195,7 @@ create or replace function rdq.lane_list(
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
+set extra_float_digits = 1
 set enable_seqscan = off
 set enable_bitmapscan = off
 set enable_sort = off
@@ -49086,6 +49203,7 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
+  moment constant timestamptz := clock_timestamp();
   troubles constant text[] := '{dead_head, breaker, failing, paused, retry_after}';
   last_stop constant integer := array_position(troubles, 'breaker');
   patterns constant text[] := rdq._queue_patterns('viewer');
@@ -49096,27 +49214,51 @@ begin
       message = format('max_rows is %s', coalesce(max_rows::text, 'null')), hint = 'Give 1 or more.';
   end if;
   return query
-  with worst as materialized (
-    select r.queue, n.lane, r.rank, r.waiting, r.oldest_due_at
-    from unnest(array[true, false]) pass (of_stopped)
+  with chosen as not materialized (
+    select q.queue, q as settings from rdq.queue q
+    where q.queue = coalesce(only_queue collate "C", q.queue) and rdq._permitted(q.queue, patterns)
+  ),
+  -- Rows are pulled from "ranked" only until the list is full, so its second half may never run.
+  ranked as (
+    (
+      select c.*, l.lane_id, l.lane, l.state as stop, array_position(troubles, l.state) as rank, w.*
+      from chosen c
+      cross join lateral rdq._stopped_lanes(c.settings) l
+      cross join lateral rdq._lane_waiting(l.lane_id) w
+      order by rank, w.waiting desc, w.oldest_due_at, c.queue, l.lane_id
+    ) union all (
+      select c.*, r.lane_id, r.lane, null, array_position(troubles, r.state) as rank, r.waiting, r.oldest_due_at
+      from chosen c
+      cross join lateral rdq._lane_ranks(c.settings, blocked) r
+      where (r.state = any (troubles[:last_stop])) is not true
+      order by rank, r.waiting desc, r.oldest_due_at, c.queue, r.lane_id
+    )
+  ),
+  -- A lane of _stopped_lanes() that turns out to have another state is left to the second half.
+  confirmed as (
+    select r.*, g.gate, b.blocked_by, b.until, h.*
+    from (select * from ranked offset 0) r
+    left join lateral rdq._gate_of(r.lane_id) g on true
+    cross join lateral (select rdq._floor(r.lane_id) offset 0) f (floor)
+    cross join lateral rdq._block_of(r.settings, r.lane_id, g.gate, f.floor, moment) b
     cross join lateral (
-      select q.queue, r.*, array_position(troubles, r.state) as rank
-      from rdq.queue q
-      cross join lateral rdq._lane_ranks(q, blocked, pass.of_stopped) r
-      where q.queue = coalesce(only_queue collate "C", q.queue) and rdq._permitted(q.queue, patterns)
-        and ((r.state = any (troubles[:last_stop])) is true) = pass.of_stopped
-      order by rank, r.waiting desc, r.oldest_due_at, q.queue, r.lane_id
-      offset 0
-    ) r
-    cross join lateral (select coalesce(r.lane, rdq._lane_name(r.lane_id)) collate "C" as lane offset 0) n
-    where n.lane is not null
+      select * from rdq._health_of_lane(r.settings, r.lane_id, g.gate, b.blocked_by, moment) offset 0
+    ) h
+    where r.stop is null or h.state = r.stop
+      and (blocked is not true or coalesce(b.blocked_by, rdq._queue_block(r.settings)) is not null)
+    offset 0
+  ),
+  worst as materialized (
+    select c.*, n.name
+    from confirmed c
+    cross join lateral (select coalesce(c.lane, rdq._lane_name(c.lane_id)) collate "C" as name offset 0) n
+    where n.name is not null
     limit max_rows
   )
-  select w.queue, w.lane, s.*, h.*
+  select w.queue, w.name, s.*, w.state, w.attempts, w.failed, w.error_type
   from worst w
-  cross join lateral rdq.lane_status(w.queue, w.lane) s
-  cross join lateral rdq.lane_health(w.queue, w.lane) h
-  order by w.rank, w.waiting desc, w.oldest_due_at, w.queue, w.lane;
+  cross join lateral rdq._status_of_lane(w.settings, w.lane_id, w.gate, w.blocked_by, w.until, moment) s
+  order by w.rank, w.waiting desc, w.oldest_due_at, w.queue, w.name;
 end
 $$;
 
@@ -49127,9 +49269,21 @@ lanes in which most tasks wait. With `blocked`, it returns only lanes that can s
 
 Errors: RD002, RD007.';
 
--- Returns what lane_list() ranks each lane of a queue by. lane and only_stopped are as in _lanes_in_use(). state
--- is that of lane_health() if it is a trouble.
-create or replace function rdq._lane_ranks(settings rdq.queue, only_blocked boolean, only_stopped boolean)
+-- Returns every lane of a queue whose state in lane_health() is dead_head or breaker, with that state. It may return
+-- more: a lane can be paused as well, or not have reached its dead letter yet.
+create or replace function rdq._stopped_lanes(settings rdq.queue) returns table (lane_id uuid, lane text, state text)
+language sql stable
+-- The planner inlines this function into the calling query. Reads the index dead_blocking and gate_open.
+as $$
+  select unnest(rdq._lanes_with('blocking', settings.queue)), null, 'dead_head' where rdq._waits_for_dead(settings)
+  union all
+  select g.lane_id, g.lane, 'breaker' from rdq.gate g
+  where g.queue = settings.queue and g.open_until is not null and g.lane is not null and rdq._is_tripped(g)
+$$;
+
+-- Returns what lane_list() ranks each lane of a queue by. lane is as in _lanes_in_use(). state is that of
+-- lane_health() if it is a trouble.
+create or replace function rdq._lane_ranks(settings rdq.queue, only_blocked boolean)
 returns table (lane_id uuid, lane text, state text, waiting bigint, oldest_due_at timestamptz)
 language plpgsql stable
 -- Runs with the planner settings of lane_list().
@@ -49147,12 +49301,12 @@ begin
       is_failing => rdq._is_failing(settings.queue, a.attempts, a.failed)
     ),
     w.waiting, w.oldest_due_at
-  from rdq._lanes_in_use(settings, only_stopped) l
+  from rdq._lanes_in_use(settings) l
   left join lateral rdq._gate_of(l.lane_id) g on true
   cross join lateral (select case when has_floors then rdq._floor(l.lane_id) end offset 0) f (floor)
   cross join lateral rdq._block_of(settings, l.lane_id, g.gate, f.floor, moment) b
   cross join lateral rdq._last_attempts(settings, l.lane_id) a
-  cross join lateral rdq._lane_backlog(l.lane_id) w
+  cross join lateral rdq._lane_waiting(l.lane_id) w
   where is_wanted or b.blocked_by is not null;
 end
 $$;
@@ -49222,6 +49376,8 @@ declare
   long_ago constant timestamptz := statement_timestamp() - interval '5 minutes';
   times_usual constant integer := 10;
   compared constant integer := 500;
+  -- So many successes of a handler tell how long it usually takes.
+  enough constant integer := 5;
   -- Snoozes are looked for only among the first so many attempts of a task, which may have a thousand.
   first_attempts constant integer := 10;
 begin
@@ -49240,53 +49396,87 @@ begin
     where quiet.since < long_ago
   ),
   latest as materialized (
-    select s.* from rdq._successes_around(settings.queue, 'infinity', compared, 0) s where exists (select from old)
+    select s.* from rdq._nearest_successes(settings.queue, 'infinity', compared, 0) s where exists (select from old)
   ),
-  -- The longest success of each handler. While a handler hangs, the latest successes may all be of other handlers. So
-  -- unless they are all that the queue has, those before the oldest attempt began count too.
-  history as materialized (
-    select s.handler, cardinality(array_agg(distinct s.task_id)) as successes,
-      max(s.finished_at - s.started_at) as longest, array_agg(distinct s.task_id) as task_ids
+  -- While a handler hangs, the latest successes may all be of other handlers. So unless they are all that the queue
+  -- has, those before the oldest attempt began count too.
+  success as materialized (
+    select s.task_id, max(s.attempt_no) as attempt_no, max(s.finished_at - s.started_at) as took
     from (
       select l.* from latest l
       union all
-      select s.* from rdq._successes_around(settings.queue, (select min(o.claimed_at) from old o), compared, 0) s
+      select s.* from rdq._nearest_successes(settings.queue, (select min(o.claimed_at) from old o), compared, 0) s
       where (select count(*) from latest) = compared
     ) s
-    group by s.handler
+    group by s.task_id
   ),
-  -- The longest attempt of each handler that ended in a snooze. It is looked up, in attempt_pkey, only for handlers
-  -- whose attempts would otherwise count as too long.
-  snoozed as materialized (
-    select o.handler, max(a.finished_at - a.started_at) as longest
+  -- Looking up a handler is what takes time. PostgreSQL computes this only as far as "history" reads it.
+  longest_first as materialized (
+    select (select t.handler from rdq.task t where t.id = s.task_id) as handler, s.took
+    from (select s.* from success s order by s.took desc nulls last offset 0) s
+  ),
+  history as materialized (
+    select o.*, h.*
     from (
       select o.handler, array_agg(o.task_id) as task_ids, max(o.quiet_for) as quiet_for
       from old o group by o.handler
     ) o
-    left join history h on h.handler = o.handler
-    cross join unnest(
-      case when (o.quiet_for <= times_usual * h.longest) is not true then o.task_ids || h.task_ids end
-    ) t (id)
+    cross join lateral (
+      select count(*) = enough as is_known, max(s.took) as longest
+      from (select s.took from longest_first s where s.handler = o.handler limit enough) s
+    ) h
+  ),
+  -- A task that has succeeded at its first attempt has never snoozed.
+  repeated as materialized (
+    select s.task_id, (select t.handler from rdq.task t where t.id = s.task_id) as handler
+    from success s
+    where s.attempt_no > 1
+  ),
+  -- The longest attempt of each handler that ended in a snooze. It is looked up, in attempt_pkey, only for handlers
+  -- whose attempts would otherwise count as too long.
+  snoozed as materialized (
+    select h.handler, max(a.finished_at - a.started_at) as longest
+    from history h
+    cross join unnest(case when (h.quiet_for <= times_usual * h.longest) is not true
+      then h.task_ids || array(select r.task_id from repeated r where r.handler = h.handler)
+    end) t (id)
     cross join lateral (
       select a.* from rdq.attempt a where a.task_id = t.id and a.attempt_no <= first_attempts offset 0
     ) a
     where rdq._is_snooze(a.outcome, a.error_type)
-    group by o.handler
+    group by h.handler
   )
   select
-    o.task_id, o.handler, o.runner, statement_timestamp() - o.claimed_at, case when h.successes >= 5 then h.longest end,
-    coalesce(h.successes, 0) >= 5 or o.quiet_for > greatest(interval '1 day', settings.handler_timeout)
+    o.task_id, o.handler, o.runner, statement_timestamp() - o.claimed_at, case when h.is_known then h.longest end,
+    h.is_known or o.quiet_for > greatest(interval '1 day', settings.handler_timeout)
   from old o
-  left join history h on h.handler = o.handler
+  join history h on h.handler = o.handler
   left join snoozed s on s.handler = o.handler
   where (o.quiet_for <= times_usual * greatest(h.longest, s.longest)) is not true;
 end
 $$;
 
--- Returns the successes of a queue that are nearest to a moment: the last "earlier" ones up to it, and the first
--- "later" ones after it.
+-- Returns the rows of _nearest_successes(), with their handlers.
 create or replace function rdq._successes_around(queue text, moment timestamptz, earlier integer, later integer)
 returns table (task_id uuid, handler text, runner text, started_at timestamptz, finished_at timestamptz)
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  return query
+  select s.task_id, (select t.handler from rdq.task t where t.id = s.task_id), s.runner, s.started_at, s.finished_at
+  from rdq._nearest_successes(queue, moment, earlier, later) s;
+end
+$$;
+
+-- Returns the successes of a queue that are nearest to a moment: the last "earlier" ones up to it, and the first
+-- "later" ones after it.
+create or replace function rdq._nearest_successes(queue text, moment timestamptz, earlier integer, later integer)
+returns table (task_id uuid, attempt_no integer, runner text, started_at timestamptz, finished_at timestamptz)
 language plpgsql stable
 set enable_seqscan = off
 set enable_bitmapscan = off
@@ -49298,9 +49488,9 @@ begin
   -- Reads the index attempt_by_success in both directions.
   return query
   with success as not materialized (
-    select a.* from rdq.attempt a where a.queue = _successes_around.queue collate "C" and a.outcome = 'SUCCEEDED'
+    select a.* from rdq.attempt a where a.queue = _nearest_successes.queue collate "C" and a.outcome = 'SUCCEEDED'
   )
-  select a.task_id, (select t.handler from rdq.task t where t.id = a.task_id), a.runner, a.started_at, a.finished_at
+  select a.task_id, a.attempt_no, a.runner, a.started_at, a.finished_at
   from (
     (select s.* from success s where s.finished_at <= moment order by s.finished_at desc limit earlier)
     union all
@@ -52612,8 +52802,9 @@ row means that nothing was found. The severities are:
 - `warning`: look at it today
 - `info`: good to know
 
-The check is cheap. With `deep`, it also reads every task, and finds those whose rows somebody has changed by
-hand, and it checks that no lane has lost its turn.';
+The check reads a sample of each queue. Among more than ten queues, it may name only the first error for which many
+tasks of a queue retry. With `deep`, it names up to three. It then also reads every task, finds those whose rows
+somebody has changed by hand, and checks that no lane has lost its turn.';
 
 -- Does the work of doctor(), with the owner's rights. sessions is what the caller may see of pg_stat_activity: pid,
 -- name, and when the transaction began.
@@ -52638,7 +52829,7 @@ as $$
       union all select 1, * from rdq._doctor_attempts(v.patterns, v.long_attempts)
       union all select 1, * from rdq._doctor_sources(v.patterns)
       union all select 2, * from rdq._doctor_lanes(v.patterns, deep)
-      union all select 2, * from rdq._doctor_failures(v.patterns)
+      union all select 2, * from rdq._doctor_failures(v.patterns, deep)
       union all select 2, * from rdq._doctor_redrives(v.patterns)
       union all select 3, * from rdq._doctor_snoozes(v.patterns)
       union all select 3, * from rdq._doctor_schedules(v.patterns)
@@ -52746,6 +52937,13 @@ as $$
     select h.*
     from (select array_agg(q.queue) from queue q where q.due_for > interval '5 minutes' having count(*) > 0) w (queues)
     cross join lateral rdq._held_slots(w.queues, patterns, long_attempts) h
+  ),
+  workers as materialized (
+    select w.*
+    from rdq._workers_of(array(
+      select q.queue from queue q
+      where q.blocked_by is null and greatest(q.unlaned_for, q.lanes_for) > interval '1 minute'
+    )) w
   )
   select
     'warning', q.queue,
@@ -52761,12 +52959,11 @@ as $$
         '  -- then, in a shell: rdq-runner run --queue %s --handlers myapp.handlers  # the module with your handlers', q.queue)
     end
   from queue q
-  cross join lateral rdq._workers_of(q.queue) w
+  join workers w on w.queue = q.queue
   cross join lateral (select greatest(q.unlaned_for, q.lanes_for) as span) ready
   left join held h on h.queue = q.queue
-  where q.blocked_by is null and ready.span > interval '1 minute'
-    -- In a queue that sends its tasks back to a broker they wait for an intake, which _doctor_sources() reports.
-    and not rdq._sends_back(q.queue)
+  -- In a queue that sends its tasks back to a broker they wait for an intake, which _doctor_sources() reports.
+  where not rdq._sends_back(q.queue)
     and (ready.span > interval '5 minutes' or not (w.alive > 0 or w.held or rdq._is_between_calls(q.queue)))
   union all
   select
@@ -52813,17 +53010,25 @@ as $$
   where q.expired_for > interval '30 seconds' and e.span > interval '30 seconds'
 $$;
 
--- Returns the signs that anybody works on a queue: the number of its live runners (alive), and whether any worker holds
--- a lease (held). finding says the same as a clause for the doctor's sentence.
-create or replace function rdq._workers_of(queue text, out alive bigint, out held boolean, out finding text)
+-- Returns for each queue the signs that anybody works on it: the number of its live runners (alive), and whether any
+-- worker holds a lease (held). finding says the same as a clause for the doctor's sentence.
+create or replace function rdq._workers_of(queues text[])
+returns table (queue text, alive bigint, held boolean, finding text)
 language sql stable
 set enable_seqscan = off
 set enable_nestloop = on
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
+  -- Runners have no index by queue, so they are read once for all queues, and those with the same queues as one fleet.
+  with fleet as (
+    select r.queues, count(*) filter (where r.alive) as alive, max(r.seen_at) as seen_at,
+      (array_agg(r.runner order by r.seen_at desc))[1] as runner
+    from rdq._shown_runner r
+    group by r.queues
+  )
   select
-    r.alive, l.held,
+    r.queue, r.alive, l.held,
     case
       when r.alive > 0 then format('though %s on this queue', case r.alive when 1 then '1 runner works' else r.alive || ' runners work' end)
       when l.held then 'though some worker holds leases; no runner of this queue was seen in the last 30 seconds'
@@ -52834,15 +53039,20 @@ as $$
     end
   from (
     select
-      count(*) filter (where r.alive) as alive,
-      max(r.seen_at) as last_seen_at, (array_agg(r.runner order by r.seen_at desc))[1] as last_runner
-    from rdq._shown_runner r
-    where r.queues is null or _workers_of.queue = any (r.queues)
+      q.queue, coalesce(sum(f.alive), 0)::bigint as alive,
+      max(f.seen_at) as last_seen_at, (array_agg(f.runner order by f.seen_at desc))[1] as last_runner
+    from (select unnest(queues) collate "C") q (queue)
+    left join (
+      fleet f cross join lateral (select distinct unnest(coalesce(f.queues, _workers_of.queues)) collate "C") n (queue)
+    ) on n.queue = q.queue
+    group by q.queue
   ) r
-  cross join (
-    select exists (
-      select from rdq.lease l where l.queue = _workers_of.queue and l.expires_at between statement_timestamp() and rdq._sent_from()
-    ) as held
+  cross join lateral (
+    select (
+      select true from rdq.lease l
+      where l.queue = r.queue and l.expires_at between statement_timestamp() and rdq._sent_from()
+      limit 1
+    ) is true as held
   ) l
 $$;
 
@@ -52859,16 +53069,23 @@ return exists (
 
 -- Says how many tasks of a queue are due, with or without those in lanes.
 create or replace function rdq._due_tasks(queue text, with_lanes boolean) returns text
-language sql stable
--- Runs with the planner settings of _doctor_waiting().
+language plpgsql stable
+-- Runs with the planner settings of _doctor_waiting(). Not SQL, in which _with_noun() would be planned at each call.
 as $$
-  select rdq._with_noun(count(*), 'task is', 'tasks are')
+declare
+  name constant text collate "C" := queue;
+  tasks bigint;
+begin
+  select count(*) into tasks
   from (
-    select from rdq.due d where d.queue = _due_tasks.queue and d.lane_id is null and d.due_at <= statement_timestamp()
+    select from rdq.due d where d.queue = name and d.lane_id is null and d.due_at <= statement_timestamp()
     union all
-    select from rdq.due d where d.queue = _due_tasks.queue and d.lane_id is not null and d.due_at <= statement_timestamp() and with_lanes
+    select from rdq.due d
+    where d.queue = name and d.lane_id is not null and d.due_at <= statement_timestamp() and with_lanes
     limit 1001
-  ) d
+  ) d;
+  return rdq._with_noun(tasks, 'task is', 'tasks are');
+end
 $$;
 
 -- Finds queues in which a task has snoozed for a week without progress. It may be meant to, so this is no warning.
@@ -53050,17 +53267,21 @@ as $$
     offset 0
   ) q
   cross join lateral (
-    select d.handler, min(coalesce(d.error_type, 'an error')) as error_type, count(*) as letters
+    select c.*
     from (
-      select d.*, count(*) over (partition by d.fingerprint, d.handler) as alike
+      select d.handler, min(coalesce(d.error_type, 'an error')) as error_type, count(*) as letters,
+        (array_agg(d.task_id order by d.dead_at desc, d.task_id))[1] as task_id,
+        (array_agg(d.life order by d.dead_at desc, d.task_id))[1] as life
       from rdq._latest_deaths(q.queue, statement_timestamp() - interval '3 days', 100) d
       where d.reason in ('EXHAUSTED', 'AMBIGUOUS') and not rdq._died_of_snoozing(d.error_class, d.error_type)
-    ) d
-    -- A ban is slow to look up, so only where there are enough letters.
-    where case when d.alike >= 20 then rdq._ban(d.task_id, d.life) is null end
-    group by d.fingerprint, d.handler
-    having count(*) >= 20
-    order by 3 desc, 1, 2
+      group by d.fingerprint, d.handler
+      having count(*) >= 20
+      order by 3 desc, 1, 2
+      offset 0
+    ) c
+    -- A ban is slow to look up. The letters of one handler and cause are alike, so the latest stands for all.
+    where rdq._ban(c.task_id, c.life) is null
+    order by c.letters desc, c.handler, c.error_type
     limit 1
   ) c
 $$;
@@ -53075,12 +53296,23 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  failed bigint := 0;
+  most constant integer := 1000;
+  letters bigint;
+  failed bigint;
   after text collate "C" := '';
   letter record;
 begin
-  -- Count in dead_by_cause, where the cancelled tasks of a fingerprint are adjacent. On meeting one, restart the index
-  -- scan behind them.
+  -- One scan of dead_by_cause is enough, unless the queue has many letters, with cancelled tasks among the first.
+  select count(*), count(*) filter (where d.reason <> 'CANCELLED') into letters, failed
+  from (
+    select d.reason from rdq.dead d
+    where d.queue = _failed_letters.queue collate "C" order by d.fingerprint, d.reason limit most + 1
+  ) d;
+  if letters <= most or failed > most then
+    return failed;
+  end if;
+  -- The cancelled tasks of a fingerprint are adjacent in that index. On meeting one, restart the scan behind them.
+  failed := 0;
   <<jumps>>
   for jump in 1 .. 1000 loop
     for letter in
@@ -53089,12 +53321,12 @@ begin
       where (d.queue, d.fingerprint, d.reason) > (_failed_letters.queue collate "C", after, 'CANCELLED')
         and d.queue <= _failed_letters.queue collate "C"
       order by d.queue, d.fingerprint, d.reason
-      limit 1001
+      limit most + 1
     loop
       after := letter.fingerprint;
       continue jumps when letter.reason = 'CANCELLED';
       failed := failed + 1;
-      exit when failed > 1000;
+      exit when failed > most;
     end loop;
     exit;
   end loop;
@@ -53222,8 +53454,8 @@ as $$
   limit 1
 $$;
 
--- Finds live runners with different versions of your code. Their version of rdq does not matter: a runner refuses an older
--- schema itself, and works with every newer one.
+-- Finds live runners with different versions of your code. It does not compare their versions of rdq, because a runner
+-- refuses an older schema itself.
 create or replace function rdq._doctor_versions()
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -53251,7 +53483,7 @@ $$;
 
 -- Reports, for each queue, the three most frequent errors with which many tasks of one handler wait for a retry; and up
 -- to three handlers with many recent dead letters, or with one that is grave by itself.
-create or replace function rdq._doctor_failures(patterns text[])
+create or replace function rdq._doctor_failures(patterns text[], deep boolean)
 returns table (severity text, subject text, finding text, advice text)
 language plpgsql stable
 set enable_seqscan = off
@@ -53263,6 +53495,16 @@ as $$
 declare
   many constant integer := 10;
   most constant integer := 50;
+  -- Each retry costs lookups, so many queues share a number of them for a first look.
+  shared_looks constant integer := 5000;
+  few_queues constant integer := 10;
+  queues constant integer := (select count(*) from rdq.queue q where rdq._permitted(q.queue, patterns));
+  first_look constant integer := case
+    when queues > few_queues and deep is not true then greatest(shared_looks / queues, most)
+  end;
+  -- How many dead letters to read at most while skipping cancelled ones, which are in the same index.
+  most_looks constant integer := 5000;
+  fresh_since constant timestamptz := statement_timestamp() - interval '1 day';
 begin
   return query
   -- The dead letters that recovery has sent for an extra attempt, which are not in rdq.dead meanwhile. They have no
@@ -53277,20 +53519,50 @@ begin
     'warning', q.queue::text, f.finding, format('select * from rdq.causes where queue = %L;  -- shows why', q.queue)
   from rdq.queue q
   left join sent s on s.queue = q.queue
+  left join lateral rdq._recover_setting(q.queue) recover on true
   cross join lateral (
     -- This samples both due and not yet due tasks, since a pause or a breaker may hold retries that are due. rdq.causes
     -- would tell more, but it reads every ticket and counts every dead letter, which costs too much for a check that
-    -- runs every minute.
-    with retrying as materialized (
+    -- runs every minute. The sample is read to its end only if the first look gives no finding: a materialized query
+    -- computes just the rows that are asked for, and a null is no limit.
+    with sample as materialized (
+      select r.* from rdq._retrying_tasks(q.queue) r
+    ),
+    retrying as materialized (
       select r.handler, r.error_type, count(*) as tasks, bool_or(r.is_running) as has_running
-      from rdq._retrying_tasks(q.queue) r
+      from (
+        table sample
+        limit (
+          select first_look from (table sample limit first_look) r
+          where first_look is not null
+          group by r.handler, r.error_type having count(*) >= many limit 1
+        )
+      ) r
       group by 1, 2
     ),
+    latest as materialized (
+      (
+        select d.* from rdq._latest_deaths(q.queue, fresh_since - coalesce(recover.within, '0'), most_looks) d
+        where d.reason <> 'CANCELLED' limit most
+      )
+      union all
+      (select d.* from unnest(s.letters) d limit most)
+    ),
+    -- The letters of the last day, and older ones whose cause recovery is working on or has given up.
+    letter as not materialized (
+      select l.*
+      from latest l
+      where l.dead_at > fresh_since or l.fingerprint = any (array(
+        select f.fingerprint
+        from (select distinct o.fingerprint from latest o where o.dead_at <= fresh_since) f
+        where (select true from rdq._recoveries_of(q.queue, f.fingerprint) limit 1)
+      ))
+      limit most
+    ),
     dead as (
-      select (l.letter).handler, count(*) as letters, bool_or(l.is_grave) as is_grave,
-        (array_agg(l.letter order by (l.letter).dead_at desc))[1] as last, sum(count(*)) over () >= most as is_cut
-      from (select * from rdq._fresh_letters(q.queue, s.letters) limit most) l
-      where s.letters is not null or (select true from rdq._latest_deaths(q.queue, '-infinity', 1))
+      select l.handler, count(*) as letters, max(l.dead_at) as last_at, sum(count(*)) over () >= most as is_cut,
+        (array_agg(coalesce(l.error_type, l.reason) order by l.dead_at desc))[1] as last_error
+      from letter l
       group by 1
     )
     select format('at least %s tasks of handler %s have failed with %s, and %s', r.tasks, r.handler,
@@ -53299,15 +53571,16 @@ begin
     union all
     select format('%s of handler %s %s died; the last one died %s ago, of %s',
       case when h.is_cut then 'at least ' else '' end || rdq._with_noun(h.letters, 'task', 'tasks'), h.handler,
-      case h.letters when 1 then 'has' else 'have' end, rdq._in_words(statement_timestamp() - (h.last).dead_at),
-      coalesce(rdq._one_line((h.last).error_type), (h.last).reason))
+      case h.letters when 1 then 'has' else 'have' end, rdq._in_words(statement_timestamp() - h.last_at),
+      rdq._one_line(h.last_error))
     from (
       -- Count by handler, and add the tasks that still retry. Tasks die one by one, and not always with the error of
       -- their retries, so a count of one cause could drop below the threshold while they die.
       select d.*
       from dead d
-      where d.is_grave or d.is_cut or d.letters >= many
+      where d.is_cut or d.letters >= many
         or d.letters + (select sum(r.tasks) from retrying r where r.handler = d.handler) >= many
+        or (select true from letter l where l.handler = d.handler and rdq._is_grave(l::rdq.dead) limit 1)
       order by d.letters desc, d.handler
       limit 3
     ) h
@@ -53340,68 +53613,44 @@ as $$
   where not exists (select from rdq._extra(a.task_id, a.life) offset 0)
 $$;
 
--- Returns a sample of a queue's dead letters: those of the last day, and older ones whose cause recovery is working on
--- or has given up. It also takes them from "sent", its letters that are out for an extra attempt. is_grave says that
--- this one letter is worth a warning.
-create or replace function rdq._fresh_letters(queue text, sent rdq.dead[])
-returns table (letter rdq.dead, is_grave boolean)
+-- Tells whether one dead letter is worth a warning by itself.
+create or replace function rdq._is_grave(letter rdq.dead) returns boolean
 language plpgsql stable
 -- Runs with the planner settings of _doctor_failures().
 as $$
 declare
-  name constant text collate "C" := queue;
-  fresh_since constant timestamptz := statement_timestamp() - interval '1 day';
-  within constant interval := (select s.within from rdq._recover_setting(name) s);
-  since constant timestamptz := fresh_since - coalesce(within, '0');
-  -- How many dead letters to read at most while skipping cancelled ones, which are in the same index.
-  most_looks constant integer := 5000;
-  most_letters constant integer := 50;
-  most_incidents constant integer := 20;
   -- The same minute for which _doctor_waiting() lets a task wait for a worker before it warns.
   patience constant interval := '1 minute';
   -- The error types of an attempt that did not end by itself: its lease expired, its handler_timeout passed, or the
   -- statement of a handler in SQL was cancelled.
   cut_short constant text[] := '{LEASE_EXPIRED,rdq_runner.TimedOut,sql.57014}';
 begin
-  return query
-  with dead as materialized (
-    (
-      select d::rdq.dead as whole, d.* from rdq._latest_deaths(name, since, most_looks) d
-      where d.reason <> 'CANCELLED' limit most_letters
-    )
-    union all
-    (select d::rdq.dead, d.* from unnest(sent) d limit most_letters)
-  ),
-  -- Reads the index incident_by_fingerprint.
-  recovery as materialized (
-    select f.fingerprint, bool_or(i.given_up > 0) as has_given_up
-    from (select distinct d.fingerprint from dead d where within is not null) f
-    cross join lateral (
-      select i.state, i.given_up from rdq.incident_record i
-      where i.fingerprint = f.fingerprint and i.queue = name
-      order by i.reported_at desc
-      limit most_incidents
-    ) i
-    where i.state is not null or i.given_up > 0
-    group by f.fingerprint
-  )
-  select
-    d.whole,
-    (r.has_given_up or d.error_type = any (cut_short)) is true or case d.reason
-      when 'UNROUTABLE' then true
-      when 'VANISHED' then true
-      -- Grave unless a handler ran it in the minute before its death. Otherwise the deadline passed while the task
-      -- waited for a worker, or while workers handed it back.
-      when 'DEADLINE' then not exists (
-        select from rdq._final_attempt(d.task_id) a
-        where a.finished_at > d.dead_at - patience and rdq._is_result_or_snooze(a.outcome, a.error_type)
-      )
-      else false
-    end
-  from dead d
-  left join recovery r on r.fingerprint = d.fingerprint
-  where d.dead_at > fresh_since or r.fingerprint is not null;
+  return letter.reason in ('UNROUTABLE', 'VANISHED') or (letter.error_type = any (cut_short)) is true
+    or exists (select from rdq._recoveries_of(letter.queue, letter.fingerprint) r where r.given_up > 0)
+    -- A deadline is grave unless a handler ran the task in the minute before its death. Otherwise it passed while the
+    -- task waited for a worker, or while workers handed it back.
+    or letter.reason = 'DEADLINE' and not exists (
+      select from rdq._final_attempt(letter.task_id) a
+      where a.finished_at > letter.dead_at - patience and rdq._is_result_or_snooze(a.outcome, a.error_type)
+    );
 end
+$$;
+
+-- Returns those of the twenty latest incidents of a fingerprint that recovery is working on, or of which it has given
+-- up tasks. There are none in a queue without the setting "recover".
+create or replace function rdq._recoveries_of(queue text, fingerprint text) returns table (given_up bigint)
+language sql stable
+-- The planner inlines this function into the calling query. Reads the index incident_by_fingerprint.
+as $$
+  select i.given_up
+  from (
+    select i.state, i.given_up from rdq.incident_record i
+    where i.fingerprint = _recoveries_of.fingerprint and i.queue = _recoveries_of.queue
+      and exists (select from rdq._recover_setting(_recoveries_of.queue))
+    order by i.reported_at desc
+    limit 20
+  ) i
+  where i.state is not null or i.given_up > 0
 $$;
 
 -- Doctor, the tasks: finds those that cannot run as they were submitted, and rows that somebody has changed by hand.
@@ -53472,7 +53721,10 @@ as $$
     offset 0
   ) s
   where rdq._permitted(q.queue, patterns)
-    and case when q.lane_by = 'key' and s.names <> '' then (select bool_and(t.lane is null) from rdq._sample_tasks(q.queue) t) end
+    -- One waiting task with a lane spares the sample.
+    and case when q.lane_by = 'key' and s.names <> '' and (select o.laned_at is null from rdq._oldest(q.queue) o)
+      then (select bool_and(t.lane is null) from rdq._sample_tasks(q.queue) t)
+    end
   union all
   select
     'warning', q.queue,
@@ -53693,8 +53945,11 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
+  if long_attempts is null then
+    return;
+  end if;
   return query
-  -- Each queue passes over all of these, so there is one row for a queue and a runner, with its worst long attempt.
+  -- One row for a queue and a runner, with its worst long attempt.
   with held as materialized (
     select distinct on (a.queue, a.runner)
       a.*, count(a.task_id) over pair as long, count(*) filter (where a.task_id is null) over pair as running
@@ -53712,23 +53967,34 @@ begin
     ) a
     window pair as (partition by a.queue, a.runner)
     order by a.queue, a.runner, a.is_hung desc nulls last, a.age desc, a.task_id
-  )
-  select w.queue, a.all_long::bigint, a.all_running::bigint, a.is_hung, a.task_id, a.handler, a.queue::text
-  from (select unnest(queues) collate "C") w (queue)
-  -- Consider all queues of this queue's runners: a runner shares its slots, so what hangs in one queue holds up the
-  -- others.
-  cross join lateral (
-    select array(
-      select r.runner from rdq._shown_runner r where r.alive and (r.queues is null or w.queue = any (r.queues))
-    )
-    offset 0
-  ) s (runners)
-  cross join lateral (
-    select a.*, sum(a.long) over () as all_long, sum(a.running) over () as all_running
+  ),
+  -- All queues of a queue's runners count: a runner shares its slots, so what hangs in one holds up the others.
+  of_runner as (
+    select distinct on (a.runner)
+      a.queue, a.runner, a.is_hung, a.age, a.task_id, a.handler, sum(a.long) over own, sum(a.running) over own
     from held a
-    where a.queue = w.queue or a.runner = any (s.runners)
-    order by a.is_hung desc nulls last, a.age desc, a.task_id
-    limit 1
+    window own as (partition by a.runner)
+    order by a.runner, a.is_hung desc nulls last, a.age desc, a.task_id
+  ),
+  works_on as materialized (
+    select distinct n.queue collate "C" as queue, r.runner
+    from rdq._shown_runner r
+    cross join unnest(coalesce(r.queues, _clogged.queues)) n (queue)
+    where r.alive
+  ),
+  shared as (
+    select a.queue as waiting, a.* from held a
+    where not exists (select from works_on w where w.queue = a.queue and w.runner = a.runner)
+    union all
+    select w.queue, a.* from works_on w join of_runner a on a.runner = w.runner
+  )
+  select a.waiting::text, a.all_long::bigint, a.all_running::bigint, a.is_hung, a.task_id, a.handler, a.queue::text
+  from (
+    select distinct on (a.waiting) a.*, sum(a.long) over one as all_long, sum(a.running) over one as all_running
+    from shared a
+    where a.waiting in (select unnest(queues) collate "C")
+    window one as (partition by a.waiting)
+    order by a.waiting, a.is_hung desc nulls last, a.age desc, a.task_id
   ) a
   where a.all_long > 0 and 2 * a.all_long >= a.all_running;
 end
@@ -53761,15 +54027,24 @@ as $$
         then '  -- or set recover to true, which gets through an outage with far fewer calls'
     end)
   from (
-    select q.queue, null as handler, c.*, c.remedy as change
+    select n.queue, null as handler, c.*, c.remedy as change
     from (
-      select q.queue, q as settings, rdq._given_settings(q) as given
-      from rdq.queue q
+      -- To find the cuts is slow, so it is done once for queues that are alike in all that _cuts() may read.
+      select array_agg(q.queue) as queues, (array_agg(q.settings))[1] as settings
+      from (
+        select q.queue, q as settings, to_jsonb(q) - '{queue,created_at}'::text[] as columns
+        from rdq.queue q
+        where rdq._permitted(q.queue, patterns)
+        offset 0
+      ) q
       -- Skip queues whose retry settings are all defaults, as most are.
-      where rdq._permitted(q.queue, patterns) and not to_jsonb(q) @> (select u.schedule from usual u)
-      offset 0
+      where not q.columns @> (select u.schedule from usual u)
+      group by q.columns, (select true from rdq.endpoint e where e.queue = q.queue limit 1),
+        (select array[r.every, r.within] from rdq._recover_setting(q.queue) r)
     ) q
-    cross join lateral rdq._cuts(q.settings, q.given) c
+    cross join lateral rdq._given_settings(q.settings) g (given)
+    cross join lateral rdq._cuts(q.settings, g.given) c
+    cross join unnest(q.queues) n (queue)
     where not c.is_meant
     union all
     select q.name, h.key, c.*, jsonb_build_object('handlers', jsonb_build_object(h.key, c.remedy))
@@ -54032,10 +54307,10 @@ as $$
   cross join lateral rdq._lane_settings(settings, l.lane_id) r
   cross join lateral rdq._last_attempts(settings, l.lane_id) a
   -- Suggest a breaker only if one with the default settings would open now. A source that sends back cannot have one.
-  where case when l.is_throttled
+  -- The first condition stands alone, so that it is checked before the attempts of a lane are read.
+  where (l.is_throttled or settings.breaker is null) and case when l.is_throttled
     then r.per_second is null
-    else settings.breaker is null and a.attempts >= 20 and 2 * a.unanswered >= a.attempts
-      and not rdq._sends_back(settings.queue)
+    else a.attempts >= 20 and 2 * a.unanswered >= a.attempts and not rdq._sends_back(settings.queue)
   end
   order by l.is_throttled, a.failed desc, l.lane_id
 $$;
@@ -54968,24 +55243,38 @@ declare
   most_incidents constant integer := 200;
   most_tasks constant integer := 200;
 begin
-  -- Reads the index incident_recovering.
   return query
-  select distinct on (q.queue, (r.incident).cause)
-    case when w.needs_person then 'warning' else 'info' end, q.queue::text,
+  -- Reads the index incident_recovering.
+  with recovering as materialized (
+    select q.queue, i.incident, f as latest,
+      (f.outcome, f.error_class, f.error_type, f.message, f.detail, f.asked_until is null)::text collate "C" as error
+    from rdq.recovery_queue q
+    cross join lateral (
+      select i as incident from rdq.incident_record i
+      where i.queue = q.queue and i.state in ('RESTING', 'PROBING')
+      limit most_incidents
+    ) i
+    cross join lateral rdq._latest_failure((i.incident).incident_id) f
+    where rdq._permitted(q.queue, patterns)
+  ),
+  -- To recognise a denial is slow, and an outage gives many incidents the same error.
+  denial as materialized (
+    select e.error from (select distinct on (r.error) r.error, r.latest from recovering r offset 0) e
+    where rdq._is_denial(e.latest)
+  ),
+  unusual as materialized (
+    select r.* from recovering r where r.error in (table denial) or rdq._changed_error(r.incident, r.latest) is not null
+  )
+  select distinct on (r.queue, (r.incident).cause)
+    case when w.needs_person then 'warning' else 'info' end, r.queue::text,
     format('tasks of handler %s have not recovered from %s; %s',
       (r.incident).handler, coalesce(rdq._one_line((r.incident).error_type), 'an error'), e.clause),
     format('select * from rdq.history(%L);  -- has more of the error', (r.latest).task_id)
-  from rdq.recovery_queue q
-  cross join lateral (
-    select i as incident, rdq._latest_failure(i.incident_id) as latest
-    from rdq.incident_record i
-    where i.queue = q.queue and i.state in ('RESTING', 'PROBING')
-    limit most_incidents
-  ) r
+  from unusual r
   cross join lateral rdq._latest_error_clause(r.incident, r.latest) e (clause)
-  cross join lateral rdq._decide_advice(r.incident, r.latest, rdq._queue(q.queue), has_changed => true) c (code)
+  cross join lateral rdq._decide_advice(r.incident, r.latest, rdq._queue(r.queue), has_changed => true) c (code)
   join rdq._advice_in_words(null) w on w.code = c.code
-  where rdq._permitted(q.queue, patterns) and e.clause is not null and not rdq._recovery_is_stopped(r.incident)
+  where e.clause is not null and not rdq._recovery_is_stopped(r.incident)
     -- Report it only if one of its tasks is still dead or live. Recovery learns only at its next probe that letters
     -- were archived or purged. Reads the index recovery_task_by_turn.
     and exists (
@@ -55000,7 +55289,7 @@ begin
         (select true from rdq.lease l where l.task_id = m.task_id)
       )
     )
-  order by q.queue, (r.incident).cause, w.needs_person desc, (r.latest).finished_at desc;
+  order by r.queue, (r.incident).cause, w.needs_person desc, (r.latest).finished_at desc;
 end
 $$;
 

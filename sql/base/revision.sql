@@ -4,7 +4,7 @@
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.45';
+return '0.2.46';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema, as a text. It is not the version of rdq. To compare schemas, call

@@ -13,7 +13,7 @@ import { LONGEST_TIMER_MS, type Settings } from "./settings.js";
 
 const VERSION = "ts 0.8.0";
 /** The `rdq.revision()` of this SDK, which a worker needs at its start. */
-const NEEDED_REVISION = 45;
+const NEEDED_REVISION = 46;
 
 // A report must not wait for a lock, because claims would have to wait with it.
 const CLAIMS = "rdq.unless_locked($1::uuid[], $2::uuid[]), $2::uuid[]";

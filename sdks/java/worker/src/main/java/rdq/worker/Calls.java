@@ -32,7 +32,7 @@ final class Calls {
   private static final Logger LOG = LoggerFactory.getLogger(Worker.class);
   private static final String VERSION = "java " + Objects.toString(Calls.class.getPackage().getImplementationVersion(), "SDK");
   /** The {@code rdq.revision()} of this SDK, which a worker needs at its start. */
-  private static final int NEEDED_REVISION = 45;
+  private static final int NEEDED_REVISION = 46;
 
   /** Takes ids, tokens, tokens. A report must not wait for a lock, because claims would have to wait with it. */
   private static final String CLAIMS = "rdq.unless_locked(?::text[]::uuid[], ?::text[]::uuid[]), ?::text[]::uuid[]";
