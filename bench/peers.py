@@ -20,7 +20,7 @@ PEERS: Final[Sequence[Peer]] = (
         name="procrastinate",
         module="procrastinate",
         installation=Python(
-            ("procrastinate==3.10.0", "psycopg[binary]==3.3.9", "psycopg-pool==3.3.3")
+            ("procrastinate==3.12.0", "psycopg[binary]==3.3.11", "psycopg-pool==3.3.4")
         ),
         drained="""
             /* bench */ select not exists (
@@ -34,7 +34,7 @@ PEERS: Final[Sequence[Peer]] = (
     Peer(
         name="pgqueuer",
         module="pgqueuer",
-        installation=Python(("pgqueuer==1.6.0", "asyncpg==0.32.0")),
+        installation=Python(("pgqueuer==2.5.0", "asyncpg==0.32.0")),
         drained="/* bench */ select not exists (select from pgqueuer)",
         share=0.5,
         keeps="a log of every state of a job, with tracebacks; the job is deleted",
@@ -43,7 +43,7 @@ PEERS: Final[Sequence[Peer]] = (
     Peer(
         name="chancy",
         module="chancy",
-        installation=Python(("chancy==0.26.0", "psycopg[binary]==3.3.9", "psycopg-pool==3.3.3")),
+        installation=Python(("chancy==0.26.0", "psycopg[binary]==3.3.11", "psycopg-pool==3.3.4")),
         drained="""
             /* bench */ select not exists (
               select from chancy_jobs where state in ('pending', 'running', 'retrying')
@@ -78,7 +78,7 @@ PEERS: Final[Sequence[Peer]] = (
     Peer(
         name="oban",
         module="oban",
-        installation=Python(("oban==0.7.0", "psycopg[binary]==3.3.9")),
+        installation=Python(("oban==0.7.0", "psycopg[binary]==3.3.11")),
         drained="""
             /* bench */ select not exists (
               select from oban_jobs
@@ -92,7 +92,7 @@ PEERS: Final[Sequence[Peer]] = (
     Peer(
         name="graphile-worker",
         module="graphile_worker",
-        installation=Node("graphile-worker@0.18.0"),
+        installation=Node("graphile-worker@0.18.1"),
         drained="/* bench */ select not exists (select from graphile_worker._private_jobs)",
         keeps="the message of the last error; a job that succeeds is deleted",
         claims="skip locked",
@@ -100,7 +100,7 @@ PEERS: Final[Sequence[Peer]] = (
     Peer(
         name="pg-boss",
         module="pg_boss",
-        installation=Node("pg-boss@12.38.0"),
+        installation=Node("pg-boss@12.45.0"),
         drained="""
             /* bench */ select not exists (
               select from pgboss.job where state in ('created', 'retry', 'active')

@@ -40,9 +40,9 @@ class Ladder:
         return Result.of([self.fate(arrival, outage.end, random) for arrival in arrivals])
 
 
-# 0.18.0: the page "Exponential backoff", and dist/sql/failJobs.js.
+# 0.18.1: the page "Exponential backoff", and dist/sql/failJobs.js.
 GRAPHILE_WORKER: Final = Ladder("Graphile Worker", 25, lambda n, _: math.exp(min(n, 10)))
-# 0.51.2: internal/retrypolicy/default.go, and MaxAttemptsDefault.
+# 0.53.0: internal/retrypolicy/default.go, and MaxAttemptsDefault.
 RIVER: Final = Ladder("River", 25, lambda n, random: n**4 * random.uniform(0.9, 1.1))
 # 8.1.7: lib/sidekiq/job_retry.rb, which counts from 0 and allows 25 retries after the first run.
 SIDEKIQ: Final = Ladder(
