@@ -17,7 +17,7 @@ import psycopg
 
 OLDEST = (1, 2)
 CACHE = Path(__file__).parents[1] / "build/pgtap.sql"
-NPM_PACKAGE = "@electric-sql/pglite-pgtap@0.1.3"
+NPM_PACKAGE = "@electric-sql/pglite-pgtap@0.1.4"
 # Below /usr, /usr/local and /opt/homebrew.
 _INSTALLED = ("share/postgresql/*", "share/postgresql*", "share/pgsql", "pgsql*/share")
 # Fetch only the list of packages, and parse it once: images of containers switch apt's cache off.

@@ -71,7 +71,7 @@ def _projects() -> dict[str, Project]:
     jpa = starter.replace("</dependency>", f"{no_jackson}</dependency>")
     jpa += depending_on(f"{_STARTER}-data-jpa", f"{_STARTER}-actuator")
     clients = depending_on(
-        "com.stripe:stripe-java:34.1.0",
+        "com.stripe:stripe-java:35.0.0",
         "io.grpc:grpc-netty-shaded:1.86.0",
         "io.grpc:grpc-stub:1.86.0",
         "org.eclipse.angus:angus-mail:2.0.5",

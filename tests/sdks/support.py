@@ -249,7 +249,7 @@ class TypeScriptSdk:
 
     PAGE: Final = "docs/sdks/typescript.md"
     SOURCES: Final = ROOT / "sdks/typescript"
-    PNPM: Final = "pnpm@12.31.0"
+    PNPM: Final = "pnpm@12.32.0"
 
     def __init__(self, folder: Path) -> None:
         self.sources = folder / "checkout/sdks/typescript"

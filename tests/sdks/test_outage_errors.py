@@ -143,7 +143,7 @@ def python(_: pytest.TempPathFactory) -> list[str]:
 
 def go(folders: pytest.TempPathFactory) -> list[str]:
     modules = (
-        "github.com/aws/aws-sdk-go-v2/service/sqs@v1.55.6",
+        "github.com/aws/aws-sdk-go-v2/service/sqs@v1.55.10",
         "github.com/go-sql-driver/mysql@v1.11.0",
         "github.com/sashabaranov/go-openai@v1.44.0",
         "google.golang.org/grpc@v1.86.0",
@@ -161,7 +161,7 @@ def java(folders: pytest.TempPathFactory) -> list[str]:
 
 def typescript(folders: pytest.TempPathFactory) -> list[str]:
     packages = (
-        "@aws-sdk/client-sqs@3.1197.0",
+        "@aws-sdk/client-sqs@3.1205.0",
         "@grpc/grpc-js@1.14.7",
         "axios@1.23.0",
         "mysql2@3.27.0",
