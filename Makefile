@@ -177,7 +177,7 @@ nats:
 
 # Not Debian 12's 3.0.2, whose leader overwrites its successor's key in etcd when it thaws.
 build/patroni: | $(BIN)/uv
-	$(UV) pip install --compile-bytecode --python /usr/bin/python3 --target $@ 'patroni[etcd3,psycopg3]==4.1.*' 'psycopg[binary]'
+	$(UV) pip install --compile-bytecode --python /usr/bin/python3 --target $@ 'patroni[etcd3,psycopg3]==5.0.*' 'psycopg[binary]'
 
 etcd:
 	@command -v etcd >/dev/null || test -x build/etcd/bin/etcd || { \
