@@ -1,7 +1,7 @@
 """pgqueuer: batches of 100, asyncpg, and uvloop as its command has it.
 
 A worker has one connection; submits come from a pool. Completions are buffered and written in
-batches; each failure is a statement of its own, which logs its traceback and requeues the job.
+batches. A failure takes two statements: one logs its traceback and requeues the job, one notifies.
 """
 
 from collections.abc import Sequence
