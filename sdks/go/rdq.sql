@@ -27202,8 +27202,8 @@ begin
   failed as materialized (
     select
       d.*, t.handler, a.error_type, a.attempt_no, a.outcome, a.finished_at,
-      hash_record_extended(
-        row(a.message, a.stack, t.handler, a.error_type, a.outcome, a.detail ->> 'rdq_cause', a.queue), 0
+      hash_array_extended(
+        array[a.message collate "C", a.stack, t.handler, a.error_type, a.outcome, a.detail ->> 'rdq_cause', a.queue], 0
       ) as error_hash
     from ticket d
     cross join lateral rdq._causing_attempt(d.task_id, d.life) a
