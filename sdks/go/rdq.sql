@@ -41719,7 +41719,7 @@ declare
     select w.cause
     from (select o.task_id from rdq.redriven o where o.redrive_id = run.run_id and o.outcome is null limit 200) o
     cross join lateral (select w.cause from rdq._waiting_causes(o.task_id) w limit 1) w
-    -- Only a task in a lane, or in a queue that is paused or full, can be held up.
+    -- Ask only of tasks in a lane, or in a queue that is paused or full. Others wait at most for a running twin.
     where (
       select d.lane_id is not null or rdq._queue_block(q) is not null
       from rdq.due d
@@ -53270,8 +53270,7 @@ as $$
     select c.*
     from (
       select d.handler, min(coalesce(d.error_type, 'an error')) as error_type, count(*) as letters,
-        (array_agg(d.task_id order by d.dead_at desc, d.task_id))[1] as task_id,
-        (array_agg(d.life order by d.dead_at desc, d.task_id))[1] as life
+        array_agg(d.task_id) as task_ids, array_agg(d.life) as lives
       from rdq._latest_deaths(q.queue, statement_timestamp() - interval '3 days', 100) d
       where d.reason in ('EXHAUSTED', 'AMBIGUOUS') and not rdq._died_of_snoozing(d.error_class, d.error_type)
       group by d.fingerprint, d.handler
@@ -53279,8 +53278,10 @@ as $$
       order by 3 desc, 1, 2
       offset 0
     ) c
-    -- A ban is slow to look up. The letters of one handler and cause are alike, so the latest stands for all.
-    where rdq._ban(c.task_id, c.life) is null
+    -- A ban is slow to look up, so this stops at the twentieth letter that has none.
+    where (
+      select true from unnest(c.task_ids, c.lives) t (id, life) where rdq._ban(t.id, t.life) is null offset 19 limit 1
+    )
     order by c.letters desc, c.handler, c.error_type
     limit 1
   ) c
@@ -53579,7 +53580,7 @@ begin
       select d.*
       from dead d
       where d.is_cut or d.letters >= many
-        or d.letters + (select sum(r.tasks) from retrying r where r.handler = d.handler) >= many
+        or d.letters + (select count(*) from (select from sample r where r.handler = d.handler limit many) r) >= many
         or (select true from letter l where l.handler = d.handler and rdq._is_grave(l::rdq.dead) limit 1)
       order by d.letters desc, d.handler
       limit 3

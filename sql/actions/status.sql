@@ -190,7 +190,7 @@ declare
     select w.cause
     from (select o.task_id from rdq.redriven o where o.redrive_id = run.run_id and o.outcome is null limit 200) o
     cross join lateral (select w.cause from rdq._waiting_causes(o.task_id) w limit 1) w
-    -- Only a task in a lane, or in a queue that is paused or full, can be held up.
+    -- Ask only of tasks in a lane, or in a queue that is paused or full. Others wait at most for a running twin.
     where (
       select d.lane_id is not null or rdq._queue_block(q) is not null
       from rdq.due d

@@ -102,7 +102,7 @@ begin
       select d.*
       from dead d
       where d.is_cut or d.letters >= many
-        or d.letters + (select sum(r.tasks) from retrying r where r.handler = d.handler) >= many
+        or d.letters + (select count(*) from (select from sample r where r.handler = d.handler limit many) r) >= many
         or (select true from letter l where l.handler = d.handler and rdq._is_grave(l::rdq.dead) limit 1)
       order by d.letters desc, d.handler
       limit 3

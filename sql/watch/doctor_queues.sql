@@ -365,8 +365,7 @@ as $$
     select c.*
     from (
       select d.handler, min(coalesce(d.error_type, 'an error')) as error_type, count(*) as letters,
-        (array_agg(d.task_id order by d.dead_at desc, d.task_id))[1] as task_id,
-        (array_agg(d.life order by d.dead_at desc, d.task_id))[1] as life
+        array_agg(d.task_id) as task_ids, array_agg(d.life) as lives
       from rdq._latest_deaths(q.queue, statement_timestamp() - interval '3 days', 100) d
       where d.reason in ('EXHAUSTED', 'AMBIGUOUS') and not rdq._died_of_snoozing(d.error_class, d.error_type)
       group by d.fingerprint, d.handler
@@ -374,8 +373,10 @@ as $$
       order by 3 desc, 1, 2
       offset 0
     ) c
-    -- A ban is slow to look up. The letters of one handler and cause are alike, so the latest stands for all.
-    where rdq._ban(c.task_id, c.life) is null
+    -- A ban is slow to look up, so this stops at the twentieth letter that has none.
+    where (
+      select true from unnest(c.task_ids, c.lives) t (id, life) where rdq._ban(t.id, t.life) is null offset 19 limit 1
+    )
     order by c.letters desc, c.handler, c.error_type
     limit 1
   ) c

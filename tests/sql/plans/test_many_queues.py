@@ -211,11 +211,44 @@ def test_the_doctor_reads_on_where_the_first_retries_give_no_finding(db: Connect
     ]
 
 
-def test_the_doctor_looks_up_one_ban_for_a_cause(db: Connection) -> None:
+def test_the_doctor_looks_up_twenty_bans_for_a_cause(db: Connection) -> None:
     fail_in_queues(db, queues=2, tasks=30, settings="{}", max_attempts=1)
     found = "select count(*) from rdq.doctor() where finding like '%run out of attempts%'"
     assert db.execute(found).fetchall() == [(2,)]
-    assert calls(db, "_ban", found) == 2
+    assert calls(db, "_ban", found) == 2 * 20
+
+
+@pytest.mark.parametrize(("limits", "findings"), [([1] * 30 + [2], 0), ([2] * 30 + [1], 1)])
+def test_the_last_letter_does_not_decide_whether_the_doctor_suggests_recovery(
+    db: Connection, limits: list[int], findings: int
+) -> None:
+    db.execute("select rdq.create_queue('q')")
+    for limit in limits:
+        db.execute("select rdq.submit('q', 'h', 'x', max_attempts => %s)", [limit])
+        for _ in range(limit):
+            db.execute("update rdq.due set due_at = now()")
+            db.execute(
+                "select rdq.fail(task_id, claim_token, 'Timeout', error_class => 'AMBIGUOUS')"
+                " from rdq.claim(null, 'w', 1)"
+            )
+    found = "select count(*) from rdq.doctor() where finding like '%run out of attempts%'"
+    assert db.execute(found).fetchall() == [(findings,)]
+
+
+def test_a_flood_of_retries_hides_no_deaths_of_another_handler(db: Connection) -> None:
+    db.execute("""select rdq.create_queue('q' || n, '{"ladder": ["1h"], "jitter": 0}')
+        from generate_series(1, 100) n""")
+    for handler, tasks, error_class in (
+        ("a", 200, "TRANSIENT"),
+        ("b", 7, "TRANSIENT"),
+        ("b", 5, "PERMANENT"),
+    ):
+        db.execute(
+            "select rdq.submit('q1', %s, 'x', error => %s) from generate_series(1, %s)",
+            [handler, Jsonb({"class": error_class}), tasks],
+        )
+    found = "select count(*) from rdq.doctor() where finding like '5 tasks of handler b have died%'"
+    assert db.execute(found).fetchall() == [(1,)]
 
 
 def test_the_doctor_asks_once_whether_the_error_of_many_recoveries_is_a_denial(
