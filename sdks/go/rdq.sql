@@ -25988,8 +25988,8 @@ begin
     raise sqlstate 'RD003' using
       message = format('no task of queue "%s" has died with the fingerprint %s', queue, fingerprint),
       hint = format(
-        'A cause whose message has <*> takes a note for each of its fingerprints. '
-        'To see the causes: select * from rdq.causes where queue = %L;', queue
+        'A cause whose message has <*> takes notes on its fingerprints: '
+        'select fingerprints from rdq.find_cause(%L, %L);', queue, fingerprint
       );
   end if;
   after := before;

@@ -20,6 +20,9 @@ _REWRITES: Final = {
     r"select \* from rdq\.runs;": "rdq-runner runs list",
     r"select \* from rdq\.doctor\(\);": "rdq-runner doctor",
     rf"select \* from rdq\.causes where queue = '{_NAME}';": r"rdq-runner causes --queue \1",
+    rf"select fingerprints from rdq\.find_cause\('{_NAME}', '{_NAME}'\);": (
+        r"rdq-runner dlq groups --queue \1 --cause \2"
+    ),
     rf"select payload from rdq\.payload\('{_NAME}'\);": r"rdq-runner dlq show \1 --payload",
     rf"select status, count\(\*\) from rdq\.tasks where queue = '{_NAME}' group by status": (
         r"'rdq-runner queue show \1'"

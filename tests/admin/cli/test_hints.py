@@ -27,6 +27,11 @@ def test_a_runner_for_a_missing_queue_says_how_to_create_it(rdq):
         ("dlq show {unknown}", 4, "audit"),
         ("runs cancel {unknown}", 4, "runs list"),
         ("token revoke 0123456789abcdef", 4, "token list"),
+        (
+            "dlq note payments 0123456789abcdef --note x",
+            4,
+            "dlq groups --queue payments --cause 0123456789abcdef",
+        ),
         ("dlq trends --bucket 5m", 1, "dlq timeline"),
     ],
 )

@@ -69,7 +69,18 @@ def test_dead_letters_are_counted_by_lane_only_in_their_own_tab(shop: Shop) -> N
     assert "dlq_totals" not in lanes.text
     most_dead = shop.ada.get(link(lanes, "Most dead letters"))
     assert "dlq_totals" in most_dead.text
-    assert "422 Unprocessable" in words(shop.ada.get(link(most_dead, "<strong>hooli")))
+    causes = link(most_dead, "<strong>hooli")
+    assert f"queue={shop.queue}" in causes
+    assert "422 Unprocessable" in words(shop.ada.get(causes))
+    assert "Others have dead letters too" not in most_dead.text
+
+    shop.site.value(
+        "select count(rdq.submit(%s, 'h', 'x', lane => 'l' || n, error => %s))"
+        " from generate_series(1, 30) n",
+        shop.queue,
+        Jsonb({"class": "PERMANENT"}),
+    )
+    assert "These are the 25 lanes with the most" in shop.ada.get("/lanes?dead=yes").text
 
 
 @pytest.mark.parametrize("action", ["archive", "purge", "redrive"])

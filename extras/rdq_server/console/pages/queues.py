@@ -143,10 +143,11 @@ async def lanes(page: Page) -> View:
 
     async def most_dead() -> Row:
         # This counts every dead letter, so it has a tab of its own.
-        totals = filtered(
-            "dlq_totals", {"queue": page.get("queue")}, group_by="lane", max_rows=MOST_DEAD_LANES
-        )
-        return {"rows": [row for row in (await page.counted(totals)).rows if row["name"]]}
+        # One row may be that of the letters without a lane, and another tells that there are more.
+        which, most = {"queue": page.get("queue")}, MOST_DEAD_LANES + 2
+        totals = await page.counted(filtered("dlq_totals", which, group_by="lane", max_rows=most))
+        rows = [row for row in totals.rows if row["name"]]
+        return {"rows": rows[:MOST_DEAD_LANES], "cut": len(rows) > MOST_DEAD_LANES}
 
     return View("lanes.html", "Lanes", later=most_dead if page.get("dead") else worst, live=5)
 
