@@ -53069,23 +53069,16 @@ return exists (
 
 -- Says how many tasks of a queue are due, with or without those in lanes.
 create or replace function rdq._due_tasks(queue text, with_lanes boolean) returns text
-language plpgsql stable
--- Runs with the planner settings of _doctor_waiting(). Not SQL, in which _with_noun() would be planned at each call.
+language sql stable
+-- Runs with the planner settings of _doctor_waiting().
 as $$
-declare
-  name constant text collate "C" := queue;
-  tasks bigint;
-begin
-  select count(*) into tasks
+  select rdq._with_noun(count(*), 'task is', 'tasks are')
   from (
-    select from rdq.due d where d.queue = name and d.lane_id is null and d.due_at <= statement_timestamp()
+    select from rdq.due d where d.queue = _due_tasks.queue and d.lane_id is null and d.due_at <= statement_timestamp()
     union all
-    select from rdq.due d
-    where d.queue = name and d.lane_id is not null and d.due_at <= statement_timestamp() and with_lanes
+    select from rdq.due d where d.queue = _due_tasks.queue and d.lane_id is not null and d.due_at <= statement_timestamp() and with_lanes
     limit 1001
-  ) d;
-  return rdq._with_noun(tasks, 'task is', 'tasks are');
-end
+  ) d
 $$;
 
 -- Finds queues in which a task has snoozed for a week without progress. It may be meant to, so this is no warning.
