@@ -440,7 +440,7 @@ def test_a_claim_ends_at_the_bytes_of_a_batch(driver, intake, letters):
 
 
 def test_the_source_of_the_manual_takes_an_idle_entry(driver, database, letters, tmp_path):
-    [text] = blocks("docs/reference/brokers.md", "toml")
+    [text] = [each for each in blocks("docs/reference/brokers.md", "toml") if "[sources." in each]
     text = text.replace('"mails"', f'"{driver.stream}"').replace("senders", "billing")
     source = tomllib.loads(text)["sources"]["mails"]
     source["environment"] = {"MAILS_REDIS": driver.server.url}
