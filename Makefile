@@ -68,7 +68,7 @@ pgtap: .venv/test
 	@$(BIN)/python -m tools.quick $(ARGS)
 
 test-tools: .venv/contributing $(patsubst %,build/pythons/%/installed,$(RELEASES_PYTHON) $(PYTHONS))
-test-tools: rabbitmq grpcurl nats
+test-tools: build/confluent/installed rabbitmq grpcurl nats
 
 test-extended:
 	$(MAKE) test SUITE=extended
@@ -199,6 +199,12 @@ $(addprefix .venv/,bench contributing demo docker docs rabbitmq server test): .v
 $(MINIMUM)/installed: $(OLDEST)/installed
 	$(UV) venv --clear --python $(OLDEST)/bin/python $(MINIMUM)
 	$(UV) pip install --python $(MINIMUM) --resolution lowest-direct --editable '.[test]'
+	touch $@
+
+# Confluent's serializers, which need a newer authlib than the tests can have.
+build/confluent/installed: requirements.lock | $(BIN)/uv
+	$(UV) venv --clear --python $(BIN)/python $(@D)
+	$(UV) pip install --python $(@D) "$$(sed -n 's/^confluent-kafka==/confluent-kafka[avro,json,protobuf]==/p' $<)"
 	touch $@
 
 # Each Python: conda-forge's. Without micromamba, uv finds or downloads one.

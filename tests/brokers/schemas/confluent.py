@@ -1,4 +1,4 @@
-"""Confluent's own serializers, as a program: ``confluent.py FOLDER KIND REGISTRY``.
+"""Confluent's own serializers, in their own environment: ``confluent.py FOLDER KIND REGISTRY``.
 
 Each line of stdin is an order to serialize, or the hex of a record to deserialize.
 """

@@ -2,7 +2,6 @@
 
 import json
 import subprocess
-import sys
 from contextlib import closing
 from pathlib import Path
 
@@ -12,11 +11,13 @@ from grpc_tools import protoc
 from rdq_brokers.letters import MARKER, Message
 from tests.brokers.intakes import PATIENCE
 from tests.brokers.kafka_driver import KafkaDriver
+from tests.support.commands import ROOT
 from tests.support.waiting import wait_until
 from tools.brokers.java import java, running
 from tools.brokers.kafka import LOGGING, Kafka
 from tools.brokers.registry import LOGIN, Registry
 
+PYTHON = ROOT / "build/confluent/bin/python"
 FIRST = 2**60  # beyond the whole numbers of a double
 FILES = {
     "customer.proto": "message Customer { string name = 1; }",
@@ -30,7 +31,10 @@ FILES = {
         }""",
 }
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [
+    pytest.mark.timeout(900),
+    pytest.mark.skipif(not PYTHON.exists(), reason="run: make build/confluent/installed"),
+]
 
 
 @pytest.fixture(scope="module")
@@ -66,7 +70,7 @@ def confluent(registry, tmp_path):
             Path(__file__).with_name("confluent.py"),
             registry.url.replace("//", f"//{LOGIN}@"),
         )
-        command = [sys.executable, "-P", script, tmp_path, kind, url]
+        command = [PYTHON, "-P", script, tmp_path, kind, url]
         return subprocess.check_output(command, input="\n".join(lines), text=True).splitlines()
 
     return run
