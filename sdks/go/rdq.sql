@@ -27800,88 +27800,118 @@ as $$
   ) f (words)
 $$;
 
--- Failures: one list of what is wrong. It has the tasks that are dead or wait for a retry, and their causes.
---
---   fold      to show several look-alike fingerprints as one cause (fold.sql)
---   members   the fingerprints of a cause. One that is not folded has a single member, which is also its name
---   sample    up to about 1,000 retrying tasks of a queue, each with a weight (_retry_sample() in retrying.sql)
---
--- Causes are not stored, but computed for each queue at each call. Lists and filters agree on them because all fold the
--- same fingerprints, in _members(): those of the queue's dead letters, and those of its sample. If a later query finds
--- fingerprints that the sample has missed, it folds them among the tasks that it has found. They get the same cause,
--- because the name of a cause is a hash of what its members share, whichever members those are.
---
--- A cancelled task is no failure, and an archived one was put aside, so neither is here.
-
-create or replace function rdq.causes(filter jsonb default '{}', max_rows integer default 100, after text default null)
-returns table (
-  queue text,
-  cause text,
-  handler text,
-  error_type text,
-  message text,
-  failing bigint,
-  dead bigint,
-  lanes bigint,
-  exact boolean,
-  fingerprints text[],
-  top_lanes jsonb,
-  held jsonb,
-  code_versions text[],
-  first_failed_at timestamptz,
-  last_failed_at timestamptz,
-  growing boolean,
-  page text
-)
+-- Returns a JSON object that maps each fingerprint of a queue to its cause, or null if the caller may not see the
+-- queue. It covers the dead letters and the sample of retrying tasks. With unsampled, and if the queue has a folded
+-- cause, it covers all retrying tasks instead, which is slower.
+create or replace function rdq._cause_names(queue text, unsampled boolean default false) returns jsonb
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
 as $$
 declare
-  listed bigint;
+  names jsonb;
+  has_folded boolean;
 begin
-  perform rdq._check_count('max_rows', max_rows);
-  return query select c.* from rdq._causes(filter, max_rows, after) c;
-  get diagnostics listed = row_count;
-  perform rdq._say_if_cut(listed, max_rows);
+  if rdq._permitted(queue collate "C", rdq._queue_patterns('viewer')) is not true then
+    return null;
+  end if;
+  select jsonb_object_agg(m.fingerprint, m.cause), count(distinct m.cause) < count(*) into names, has_folded
+  from (
+    select array_agg(r.fingerprint), array_agg(r.task_id) from rdq._retry_sample(jsonb_build_object('queue', queue)) r
+  ) r (prints, ids)
+  cross join lateral rdq._members(queue collate "C", r.prints, r.ids, families => null) m;
+  if not (unsampled and has_folded) then
+    return names;
+  end if;
+  return (
+    select jsonb_object_agg(a.fingerprint, a.cause)
+    from (
+      select array_agg(rdq._cause_of(k.handler, k.attempt, null)), array_agg((k.attempt).task_id)
+      from (
+        -- A fingerprint is slow to compute, so take only one of each set of identical failures.
+        select distinct on (a.stack collate "C", a.message collate "C", a.error_type, a.outcome, a.detail ->> 'rdq_cause', t.handler)
+          t.handler, a::rdq.attempt as attempt
+        from rdq.due d
+        join rdq.task t on t.id = d.task_id
+        cross join lateral rdq._causing_attempt(d.task_id, d.life) a
+        where d.queue = _cause_names.queue collate "C" and d.has_history
+      ) k
+    ) k (prints, ids)
+    cross join lateral rdq._fold_each(k.prints, k.ids) a
+  );
 end
 $$;
 
-comment on function rdq.causes(jsonb, integer, text) is
-'Returns a page of the view `rdq.causes`, with longer messages and more columns. It counts only the tasks that match
-`filter`, which is that of `rdq.dlq_list`. For a failing task, `since` and `until` limit the time of its last failure;
-`dead_reason`, `redrive_id` and `task_ids` leave only dead letters.
-
-- `fingerprints`: all that the cause has, whatever the filter; the one with the most matching dead letters comes first
-- `top_lanes`: the five lanes with the most tasks, each with `lane` and `count`
-- `held`: how many failing tasks cannot start even when they are due, as in `rdq.retry_groups`
-- `code_versions`: those under which tasks have died
-- `first_failed_at`, `last_failed_at`: a dead letter counts with the time of its death
-- `growing`: a task has died of it in the last five minutes
-
-For the next page, give the value of `page` in the last row as `after`. A cause whose counts change in between may move to
-another page.
-
-Errors: RD001, RD002, RD003, RD007.';
-
-create or replace function rdq.find_cause(queue text, name text) returns table (cause text, fingerprints text[])
-language sql stable security definer rows 1
-set search_path = pg_catalog, pg_temp
+-- Returns the cause of each fingerprint in a queue, by folding them all together: up to 10,000 fingerprints of its dead
+-- letters, and the given ones, usually of its retrying tasks. task_ids has a task for each given fingerprint.
+-- families has results of _family(). Unless it is null, the dead letters of other families are not folded.
+create or replace function rdq._members(queue text, fingerprints text[], task_ids uuid[], families text[])
+returns table (fingerprint text, cause text, pattern text)
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
 as $$
-  select rdq._require('viewer', queue), rdq._queue(queue), rdq._check_fingerprints(array[rdq._pasted_fingerprint(name)]);
-
-  select c.cause, m.members
-  from (select rdq._cause_names(queue), rdq._pasted_fingerprint(name) offset 0) n (names, name)
-  cross join lateral (select coalesce(n.names ->> n.name, n.name)) c (cause)
-  cross join lateral rdq._cause_members(queue, c.cause, n.names) m (members)
-  where m.members is not null;
+declare
+  known record;
+begin
+  -- A loose index scan of dead_by_cause, which reads one dead letter for each fingerprint and reason.
+  with recursive hop (queue, fingerprint, reason, task_id) as (
+    select _members.queue collate "C", '' collate "C", '' collate "C", null::uuid
+    union all
+    select d.*
+    from hop h
+    cross join lateral (
+      select
+        d.queue, d.fingerprint, d.reason,
+        -- A fingerprint without a task is not folded, but keeps its place in the batches of _fold_each().
+        case when families is null or rdq._family(d.handler, d.error_type) = any (families) then d.task_id end
+      from rdq.dead d
+      where (d.queue, d.fingerprint, d.reason) > (h.queue, h.fingerprint, h.reason)
+      order by d.queue, d.fingerprint, d.reason
+      limit 1
+    ) d
+    where d.queue = h.queue
+  )
+  select array_agg(h.fingerprint) as prints, array_agg(h.task_id) as ids into known
+  from (select h.* from hop h where h.reason not in ('', 'CANCELLED') limit 10000) h;
+  return query select f.* from rdq._fold_each(known.prints || fingerprints, known.ids || task_ids) f;
+end
 $$;
 
-comment on function rdq.find_cause(text, text) is
-'Returns the cause in a queue that has this name or this fingerprint. It comes with all its fingerprints; there is no row
-if none of its tasks is failing or dead. The name of a folded cause also finds its archived tasks, and those that have
-become too few to be folded. It counts nothing.
+-- Returns one value for a handler and an error type. No cause spans two of these.
+create or replace function rdq._family(handler text, error_type text) returns text
+language sql stable
+return array[handler, error_type]::text collate "C";
 
-Errors: RD001, RD002, RD007.';
+-- Does what _fold() does, but accepts repeated fingerprints, and more than 5,000, which it folds in batches.
+create or replace function rdq._fold_each(fingerprints text[], task_ids uuid[])
+returns table (fingerprint text, cause text, pattern text)
+language plpgsql stable
+as $$
+begin
+  return query
+  select f.*
+  from (
+    select array_agg(t.fingerprint), array_agg(t.task_id)
+    from (
+      select t.*, row_number() over () % (1 + count(*) over () / 5000) as batch
+      from (select distinct on (1) t.fingerprint collate "C", t.task_id from unnest(fingerprints, task_ids) t (fingerprint, task_id) order by 1, 2) t
+    ) t
+    group by t.batch
+  ) t (prints, ids)
+  cross join lateral rdq._fold(t.prints, t.ids) f;
+end
+$$;
+
+-- The ranking of causes: computes a page of rdq.causes, the largest first. failure.sql defines the terms.
+--
+-- Every queue is counted, from its indexes. Only the queues that may have a cause on the page are sampled and folded,
+-- and only the causes on the page are described.
 
 -- Computes the rows of causes(). The view rdq.causes calls it with a null max_rows; it then returns all rows, and
 -- raises a notice for each cause whose latest probe has failed with another error. That is done here because a reader
@@ -28199,6 +28229,89 @@ begin
 end
 $$;
 
+-- Failures: one list of what is wrong. It has the tasks that are dead or wait for a retry, and their causes.
+--
+--   fold      to show several look-alike fingerprints as one cause (fold.sql)
+--   members   the fingerprints of a cause (members.sql). One that is not folded has a single member, which is its name
+--   sample    up to about 1,000 retrying tasks of a queue, each with a weight (_retry_sample() in retrying.sql)
+--
+-- Causes are not stored, but computed for each queue at each call. Lists and filters agree on them because all fold the
+-- same fingerprints, in _members(): those of the queue's dead letters, and those of its sample. If a later query finds
+-- fingerprints that the sample has missed, it folds them among the tasks that it has found. They get the same cause,
+-- because the name of a cause is a hash of what its members share, whichever members those are.
+--
+-- A cancelled task is no failure, and an archived one was put aside, so neither is here.
+
+create or replace function rdq.causes(filter jsonb default '{}', max_rows integer default 100, after text default null)
+returns table (
+  queue text,
+  cause text,
+  handler text,
+  error_type text,
+  message text,
+  failing bigint,
+  dead bigint,
+  lanes bigint,
+  exact boolean,
+  fingerprints text[],
+  top_lanes jsonb,
+  held jsonb,
+  code_versions text[],
+  first_failed_at timestamptz,
+  last_failed_at timestamptz,
+  growing boolean,
+  page text
+)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  listed bigint;
+begin
+  perform rdq._check_count('max_rows', max_rows);
+  return query select c.* from rdq._causes(filter, max_rows, after) c;
+  get diagnostics listed = row_count;
+  perform rdq._say_if_cut(listed, max_rows);
+end
+$$;
+
+comment on function rdq.causes(jsonb, integer, text) is
+'Returns a page of the view `rdq.causes`, with longer messages and more columns. It counts only the tasks that match
+`filter`, which is that of `rdq.dlq_list`. For a failing task, `since` and `until` limit the time of its last failure;
+`dead_reason`, `redrive_id` and `task_ids` leave only dead letters.
+
+- `fingerprints`: all that the cause has, whatever the filter; the one with the most matching dead letters comes first
+- `top_lanes`: the five lanes with the most tasks, each with `lane` and `count`
+- `held`: how many failing tasks cannot start even when they are due, as in `rdq.retry_groups`
+- `code_versions`: those under which tasks have died
+- `first_failed_at`, `last_failed_at`: a dead letter counts with the time of its death
+- `growing`: a task has died of it in the last five minutes
+
+For the next page, give the value of `page` in the last row as `after`. A cause whose counts change in between may move to
+another page.
+
+Errors: RD001, RD002, RD003, RD007.';
+
+create or replace function rdq.find_cause(queue text, name text) returns table (cause text, fingerprints text[])
+language sql stable security definer rows 1
+set search_path = pg_catalog, pg_temp
+as $$
+  select rdq._require('viewer', queue), rdq._queue(queue), rdq._check_fingerprints(array[rdq._pasted_fingerprint(name)]);
+
+  select c.cause, m.members
+  from (select rdq._cause_names(queue), rdq._pasted_fingerprint(name) offset 0) n (names, name)
+  cross join lateral (select coalesce(n.names ->> n.name, n.name)) c (cause)
+  cross join lateral rdq._cause_members(queue, c.cause, n.names) m (members)
+  where m.members is not null;
+$$;
+
+comment on function rdq.find_cause(text, text) is
+'Returns the cause in a queue that has this name or this fingerprint. It comes with all its fingerprints; there is no row
+if none of its tasks is failing or dead. The name of a folded cause also finds its archived tasks, and those that have
+become too few to be folded. It counts nothing.
+
+Errors: RD001, RD002, RD007.';
+
 create or replace view rdq.causes with (security_barrier) as
 -- This view may call no function of rdq except _causes(): its reader would need the right to execute that function.
 with listed as (
@@ -28275,114 +28388,6 @@ a retry, `dead` the dead letters, and `lanes` the lanes that have either. Cancel
 A notice names each cause whose latest probe has failed of another error; `rdq.cause_advice` returns that error.
 
 It counts in all your queues, whatever the conditions of the query. `rdq.causes(filter)` reads only what matches.';
-
--- Returns the cause of each fingerprint in a queue, by folding them all together: up to 10,000 fingerprints of its dead
--- letters, and the given ones, usually of its retrying tasks. task_ids has a task for each given fingerprint.
--- families has results of _family(). Unless it is null, the dead letters of other families are not folded.
-create or replace function rdq._members(queue text, fingerprints text[], task_ids uuid[], families text[])
-returns table (fingerprint text, cause text, pattern text)
-language plpgsql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  known record;
-begin
-  -- A loose index scan of dead_by_cause, which reads one dead letter for each fingerprint and reason.
-  with recursive hop (queue, fingerprint, reason, task_id) as (
-    select _members.queue collate "C", '' collate "C", '' collate "C", null::uuid
-    union all
-    select d.*
-    from hop h
-    cross join lateral (
-      select
-        d.queue, d.fingerprint, d.reason,
-        -- A fingerprint without a task is not folded, but keeps its place in the batches of _fold_each().
-        case when families is null or rdq._family(d.handler, d.error_type) = any (families) then d.task_id end
-      from rdq.dead d
-      where (d.queue, d.fingerprint, d.reason) > (h.queue, h.fingerprint, h.reason)
-      order by d.queue, d.fingerprint, d.reason
-      limit 1
-    ) d
-    where d.queue = h.queue
-  )
-  select array_agg(h.fingerprint) as prints, array_agg(h.task_id) as ids into known
-  from (select h.* from hop h where h.reason not in ('', 'CANCELLED') limit 10000) h;
-  return query select f.* from rdq._fold_each(known.prints || fingerprints, known.ids || task_ids) f;
-end
-$$;
-
--- Returns one value for a handler and an error type. No cause spans two of these.
-create or replace function rdq._family(handler text, error_type text) returns text
-language sql stable
-return array[handler, error_type]::text collate "C";
-
--- Does what _fold() does, but accepts repeated fingerprints, and more than 5,000, which it folds in batches.
-create or replace function rdq._fold_each(fingerprints text[], task_ids uuid[])
-returns table (fingerprint text, cause text, pattern text)
-language plpgsql stable
-as $$
-begin
-  return query
-  select f.*
-  from (
-    select array_agg(t.fingerprint), array_agg(t.task_id)
-    from (
-      select t.*, row_number() over () % (1 + count(*) over () / 5000) as batch
-      from (select distinct on (1) t.fingerprint collate "C", t.task_id from unnest(fingerprints, task_ids) t (fingerprint, task_id) order by 1, 2) t
-    ) t
-    group by t.batch
-  ) t (prints, ids)
-  cross join lateral rdq._fold(t.prints, t.ids) f;
-end
-$$;
-
--- Returns a JSON object that maps each fingerprint of a queue to its cause, or null if the caller may not see the
--- queue. It covers the dead letters and the sample of retrying tasks. With unsampled, and if the queue has a folded
--- cause, it covers all retrying tasks instead, which is slower.
-create or replace function rdq._cause_names(queue text, unsampled boolean default false) returns jsonb
-language plpgsql stable security definer
-set search_path = pg_catalog, pg_temp
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
-as $$
-declare
-  names jsonb;
-  has_folded boolean;
-begin
-  if rdq._permitted(queue collate "C", rdq._queue_patterns('viewer')) is not true then
-    return null;
-  end if;
-  select jsonb_object_agg(m.fingerprint, m.cause), count(distinct m.cause) < count(*) into names, has_folded
-  from (
-    select array_agg(r.fingerprint), array_agg(r.task_id) from rdq._retry_sample(jsonb_build_object('queue', queue)) r
-  ) r (prints, ids)
-  cross join lateral rdq._members(queue collate "C", r.prints, r.ids, families => null) m;
-  if not (unsampled and has_folded) then
-    return names;
-  end if;
-  return (
-    select jsonb_object_agg(a.fingerprint, a.cause)
-    from (
-      select array_agg(rdq._cause_of(k.handler, k.attempt, null)), array_agg((k.attempt).task_id)
-      from (
-        -- A fingerprint is slow to compute, so take only one of each set of identical failures.
-        select distinct on (a.stack collate "C", a.message collate "C", a.error_type, a.outcome, a.detail ->> 'rdq_cause', t.handler)
-          t.handler, a::rdq.attempt as attempt
-        from rdq.due d
-        join rdq.task t on t.id = d.task_id
-        cross join lateral rdq._causing_attempt(d.task_id, d.life) a
-        where d.queue = _cause_names.queue collate "C" and d.has_history
-      ) k
-    ) k (prints, ids)
-    cross join lateral rdq._fold_each(k.prints, k.ids) a
-  );
-end
-$$;
 
 -- Returns the fingerprint of a retrying task, if the caller may see it.
 create or replace function rdq._retry_fingerprint(task_id uuid) returns text
@@ -53170,164 +53175,6 @@ as $$
   where rdq._permitted(q.queue, patterns) and w.span > interval '5 minutes'
 $$;
 
--- Finds queues that have dead letters, old fingerprints, or ended tasks that should have been deleted by now.
-create or replace function rdq._doctor_finished(patterns text[])
-returns table (severity text, subject text, finding text, advice text)
-language sql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set enable_incremental_sort = off
-set jit = off
-set plan_cache_mode = force_custom_plan
-as $$
-  -- Finds the oldest dead letter and success, in dead_by_queue and attempt_by_success. The counts of rdq._queue_counts
-  -- are not selected, and so not computed.
-  with queue as materialized (
-    select
-      q.queue, q.keep_dead,
-      case when a.finished_at < statement_timestamp() - interval '2 hours' then rdq._keep_succeeded(q) end
-        as keep_succeeded,
-      statement_timestamp() - d.oldest_dead_at as dead_for, statement_timestamp() - a.finished_at as succeeded_for,
-      -- Reads dead_to_retain, which lacks the letters that retention spares for their strict lanes.
-      statement_timestamp() - (
-        select x.dead_at from rdq.dead x
-        where q.keep_dead is not null and x.queue = any (array[q.queue]) and not coalesce(x.blocks, false)
-        order by x.queue, x.dead_at limit 1
-      ) as deletable_for
-    from rdq.queue q
-    join rdq._queue_counts d on d.queue = q.queue
-    left join lateral (
-      select t.finished_at from rdq.attempt t where t.queue = q.queue and t.outcome = 'SUCCEEDED' order by t.finished_at limit 1
-    ) a on true
-    where rdq._permitted(q.queue, patterns)
-  )
-  select
-    'info', q.queue,
-    -- The index by time also has the cancelled tasks, and each search skips at most 5,000 of them. If it finds nothing,
-    -- concat() leaves that part of the sentence out.
-    concat(rdq._with_noun(failed, 'dead letter', 'dead letters'),
-      ', the oldest for ' || (select rdq._in_words(statement_timestamp() - d.dead_at) from rdq._failed_since(q.queue, '-infinity', 5000) d limit 1),
-      '; growing: ' || (
-        select rdq._with_noun(nullif(count(*), 0), 'died', 'died')
-        from (select from rdq._failed_since(q.queue, statement_timestamp() - interval '5 minutes', 5000) limit 1001) d
-      ) || ' in the last five minutes'),
-    format('select * from rdq.causes where queue = %L;', q.queue)
-  from queue q
-  cross join lateral rdq._failed_letters(q.queue) failed
-  where q.dead_for is not null and failed > 0
-  union all
-  select
-    'info', q.queue, 'dead letters or notes have fingerprints of an earlier version, so one fault can look like two causes',
-    format('select * from rdq.regroup(%L);  -- an operator can do this while work goes on', q.queue)
-  from queue q
-  where case when q.dead_for is not null then rdq._needs_regroup(q.queue) end
-  union all
-  select
-    'warning', q.queue,
-    format('%s are kept for %s, but the oldest ended %s ago: retention does not keep up',
-      e.what, rdq._in_words(e.keep), rdq._in_words(e.ended_for)),
-    format('select * from rdq.tick(10000, array[%L]);  -- repeat until it purges none; a runner does this, and so does rdq-server --upkeep', q.queue)
-  from queue q
-  cross join lateral (
-    values ('tasks that succeeded', q.keep_succeeded, q.succeeded_for), ('dead letters', q.keep_dead, q.deletable_for)
-  ) e (what, keep, ended_for)
-  -- Two hours of slack, because a tick may delete succeeded tasks up to an hour late.
-  where e.ended_for > e.keep + interval '2 hours'
-$$;
-
--- Suggests the setting "recover" where it would have helped: twenty of the latest hundred dead letters have run out of
--- attempts with one error that may be temporary.
-create or replace function rdq._doctor_exhausted(patterns text[])
-returns table (severity text, subject text, finding text, advice text)
-language sql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-  select
-    'info', q.queue,
-    format('at least %s tasks of handler %s have run out of attempts with %s, and stay dead when that is over',
-      c.letters, c.handler, rdq._one_line(c.error_type)),
-    format('select rdq.alter_queue(%L, ''{"recover": true}'');'
-      '  -- rdq then sends the letters of the next outage by itself; only if a late repeat does no harm', q.queue)
-  from (
-    select q.queue from rdq.queue q
-    where rdq._permitted(q.queue, patterns) and not exists (select from rdq._recover_setting(q.queue))
-      and not exists (select from rdq.source s where s.queue = q.queue)
-    offset 0
-  ) q
-  cross join lateral (
-    select c.*
-    from (
-      select d.handler, min(coalesce(d.error_type, 'an error')) as error_type, count(*) as letters,
-        array_agg(d.task_id) as task_ids, array_agg(d.life) as lives
-      from rdq._latest_deaths(q.queue, statement_timestamp() - interval '3 days', 100) d
-      where d.reason in ('EXHAUSTED', 'AMBIGUOUS') and not rdq._died_of_snoozing(d.error_class, d.error_type)
-      group by d.fingerprint, d.handler
-      having count(*) >= 20
-      order by 3 desc, 1, 2
-      offset 0
-    ) c
-    -- A ban is slow to look up, so this stops at the twentieth letter that has none.
-    where (
-      select true from unnest(c.task_ids, c.lives) t (id, life) where rdq._ban(t.id, t.life) is null offset 19 limit 1
-    )
-    order by c.letters desc, c.handler, c.error_type
-    limit 1
-  ) c
-$$;
-
--- Counts the dead letters of a queue that were not cancelled; 1001 means more than a thousand.
-create or replace function rdq._failed_letters(queue text) returns bigint
-language plpgsql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  most constant integer := 1000;
-  letters bigint;
-  failed bigint;
-  after text collate "C" := '';
-  letter record;
-begin
-  -- One scan of dead_by_cause is enough, unless the queue has many letters, with cancelled tasks among the first.
-  select count(*), count(*) filter (where d.reason <> 'CANCELLED') into letters, failed
-  from (
-    select d.reason from rdq.dead d
-    where d.queue = _failed_letters.queue collate "C" order by d.fingerprint, d.reason limit most + 1
-  ) d;
-  if letters <= most or failed > most then
-    return failed;
-  end if;
-  -- The cancelled tasks of a fingerprint are adjacent in that index. On meeting one, restart the scan behind them.
-  failed := 0;
-  <<jumps>>
-  for jump in 1 .. 1000 loop
-    for letter in
-      select d.fingerprint, d.reason
-      from rdq.dead d
-      where (d.queue, d.fingerprint, d.reason) > (_failed_letters.queue collate "C", after, 'CANCELLED')
-        and d.queue <= _failed_letters.queue collate "C"
-      order by d.queue, d.fingerprint, d.reason
-      limit most + 1
-    loop
-      after := letter.fingerprint;
-      continue jumps when letter.reason = 'CANCELLED';
-      failed := failed + 1;
-      exit when failed > most;
-    end loop;
-    exit;
-  end loop;
-  return failed;
-end
-$$;
-
 -- Finds runs that make no progress: they are halted or paused, or no runner continues them.
 create or replace function rdq._doctor_redrives(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
@@ -53401,6 +53248,8 @@ as $$
   ) w
   where s.target is not null and rdq._permitted(s.queue, patterns) and (t.is_gone or w.is_stuck or s.problem is not null)
 $$;
+
+-- Doctor, the runners: finds those that have fallen silent, and those that run different code.
 
 -- Finds runners that fell silent within the last hour without having stopped, since a stop deletes the entry. A runner
 -- that has started later with the same queues takes the place of one of them.
@@ -53645,6 +53494,166 @@ as $$
     limit 20
   ) i
   where i.state is not null or i.given_up > 0
+$$;
+
+-- Doctor, the tasks that have ended: counts dead letters, and finds what retention or recovery should have taken.
+
+-- Finds queues that have dead letters, old fingerprints, or ended tasks that should have been deleted by now.
+create or replace function rdq._doctor_finished(patterns text[])
+returns table (severity text, subject text, finding text, advice text)
+language sql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set enable_incremental_sort = off
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+  -- Finds the oldest dead letter and success, in dead_by_queue and attempt_by_success. The counts of rdq._queue_counts
+  -- are not selected, and so not computed.
+  with queue as materialized (
+    select
+      q.queue, q.keep_dead,
+      case when a.finished_at < statement_timestamp() - interval '2 hours' then rdq._keep_succeeded(q) end
+        as keep_succeeded,
+      statement_timestamp() - d.oldest_dead_at as dead_for, statement_timestamp() - a.finished_at as succeeded_for,
+      -- Reads dead_to_retain, which lacks the letters that retention spares for their strict lanes.
+      statement_timestamp() - (
+        select x.dead_at from rdq.dead x
+        where q.keep_dead is not null and x.queue = any (array[q.queue]) and not coalesce(x.blocks, false)
+        order by x.queue, x.dead_at limit 1
+      ) as deletable_for
+    from rdq.queue q
+    join rdq._queue_counts d on d.queue = q.queue
+    left join lateral (
+      select t.finished_at from rdq.attempt t where t.queue = q.queue and t.outcome = 'SUCCEEDED' order by t.finished_at limit 1
+    ) a on true
+    where rdq._permitted(q.queue, patterns)
+  )
+  select
+    'info', q.queue,
+    -- The index by time also has the cancelled tasks, and each search skips at most 5,000 of them. If it finds nothing,
+    -- concat() leaves that part of the sentence out.
+    concat(rdq._with_noun(failed, 'dead letter', 'dead letters'),
+      ', the oldest for ' || (select rdq._in_words(statement_timestamp() - d.dead_at) from rdq._failed_since(q.queue, '-infinity', 5000) d limit 1),
+      '; growing: ' || (
+        select rdq._with_noun(nullif(count(*), 0), 'died', 'died')
+        from (select from rdq._failed_since(q.queue, statement_timestamp() - interval '5 minutes', 5000) limit 1001) d
+      ) || ' in the last five minutes'),
+    format('select * from rdq.causes where queue = %L;', q.queue)
+  from queue q
+  cross join lateral rdq._failed_letters(q.queue) failed
+  where q.dead_for is not null and failed > 0
+  union all
+  select
+    'info', q.queue, 'dead letters or notes have fingerprints of an earlier version, so one fault can look like two causes',
+    format('select * from rdq.regroup(%L);  -- an operator can do this while work goes on', q.queue)
+  from queue q
+  where case when q.dead_for is not null then rdq._needs_regroup(q.queue) end
+  union all
+  select
+    'warning', q.queue,
+    format('%s are kept for %s, but the oldest ended %s ago: retention does not keep up',
+      e.what, rdq._in_words(e.keep), rdq._in_words(e.ended_for)),
+    format('select * from rdq.tick(10000, array[%L]);  -- repeat until it purges none; a runner does this, and so does rdq-server --upkeep', q.queue)
+  from queue q
+  cross join lateral (
+    values ('tasks that succeeded', q.keep_succeeded, q.succeeded_for), ('dead letters', q.keep_dead, q.deletable_for)
+  ) e (what, keep, ended_for)
+  -- Two hours of slack, because a tick may delete succeeded tasks up to an hour late.
+  where e.ended_for > e.keep + interval '2 hours'
+$$;
+
+-- Suggests the setting "recover" where it would have helped: twenty of the latest hundred dead letters have run out of
+-- attempts with one error that may be temporary.
+create or replace function rdq._doctor_exhausted(patterns text[])
+returns table (severity text, subject text, finding text, advice text)
+language sql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+  select
+    'info', q.queue,
+    format('at least %s tasks of handler %s have run out of attempts with %s, and stay dead when that is over',
+      c.letters, c.handler, rdq._one_line(c.error_type)),
+    format('select rdq.alter_queue(%L, ''{"recover": true}'');'
+      '  -- rdq then sends the letters of the next outage by itself; only if a late repeat does no harm', q.queue)
+  from (
+    select q.queue from rdq.queue q
+    where rdq._permitted(q.queue, patterns) and not exists (select from rdq._recover_setting(q.queue))
+      and not exists (select from rdq.source s where s.queue = q.queue)
+    offset 0
+  ) q
+  cross join lateral (
+    select c.*
+    from (
+      select d.handler, min(coalesce(d.error_type, 'an error')) as error_type, count(*) as letters,
+        array_agg(d.task_id) as task_ids, array_agg(d.life) as lives
+      from rdq._latest_deaths(q.queue, statement_timestamp() - interval '3 days', 100) d
+      where d.reason in ('EXHAUSTED', 'AMBIGUOUS') and not rdq._died_of_snoozing(d.error_class, d.error_type)
+      group by d.fingerprint, d.handler
+      having count(*) >= 20
+      order by 3 desc, 1, 2
+      offset 0
+    ) c
+    -- A ban is slow to look up, so this stops at the twentieth letter that has none.
+    where (
+      select true from unnest(c.task_ids, c.lives) t (id, life) where rdq._ban(t.id, t.life) is null offset 19 limit 1
+    )
+    order by c.letters desc, c.handler, c.error_type
+    limit 1
+  ) c
+$$;
+
+-- Counts the dead letters of a queue that were not cancelled; 1001 means more than a thousand.
+create or replace function rdq._failed_letters(queue text) returns bigint
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  most constant integer := 1000;
+  letters bigint;
+  failed bigint;
+  after text collate "C" := '';
+  letter record;
+begin
+  -- One scan of dead_by_cause is enough, unless the queue has many letters, with cancelled tasks among the first.
+  select count(*), count(*) filter (where d.reason <> 'CANCELLED') into letters, failed
+  from (
+    select d.reason from rdq.dead d
+    where d.queue = _failed_letters.queue collate "C" order by d.fingerprint, d.reason limit most + 1
+  ) d;
+  if letters <= most or failed > most then
+    return failed;
+  end if;
+  -- The cancelled tasks of a fingerprint are adjacent in that index. On meeting one, restart the scan behind them.
+  failed := 0;
+  <<jumps>>
+  for jump in 1 .. 1000 loop
+    for letter in
+      select d.fingerprint, d.reason
+      from rdq.dead d
+      where (d.queue, d.fingerprint, d.reason) > (_failed_letters.queue collate "C", after, 'CANCELLED')
+        and d.queue <= _failed_letters.queue collate "C"
+      order by d.queue, d.fingerprint, d.reason
+      limit most + 1
+    loop
+      after := letter.fingerprint;
+      continue jumps when letter.reason = 'CANCELLED';
+      failed := failed + 1;
+      exit when failed > most;
+    end loop;
+    exit;
+  end loop;
+  return failed;
+end
 $$;
 
 -- Doctor, the tasks: finds those that cannot run as they were submitted, and rows that somebody has changed by hand.

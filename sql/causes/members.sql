@@ -159,3 +159,111 @@ as $$
     join slot b on a.last + 1 < b.first and b.last < 20
   ) f (words)
 $$;
+
+-- Returns a JSON object that maps each fingerprint of a queue to its cause, or null if the caller may not see the
+-- queue. It covers the dead letters and the sample of retrying tasks. With unsampled, and if the queue has a folded
+-- cause, it covers all retrying tasks instead, which is slower.
+create or replace function rdq._cause_names(queue text, unsampled boolean default false) returns jsonb
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+declare
+  names jsonb;
+  has_folded boolean;
+begin
+  if rdq._permitted(queue collate "C", rdq._queue_patterns('viewer')) is not true then
+    return null;
+  end if;
+  select jsonb_object_agg(m.fingerprint, m.cause), count(distinct m.cause) < count(*) into names, has_folded
+  from (
+    select array_agg(r.fingerprint), array_agg(r.task_id) from rdq._retry_sample(jsonb_build_object('queue', queue)) r
+  ) r (prints, ids)
+  cross join lateral rdq._members(queue collate "C", r.prints, r.ids, families => null) m;
+  if not (unsampled and has_folded) then
+    return names;
+  end if;
+  return (
+    select jsonb_object_agg(a.fingerprint, a.cause)
+    from (
+      select array_agg(rdq._cause_of(k.handler, k.attempt, null)), array_agg((k.attempt).task_id)
+      from (
+        -- A fingerprint is slow to compute, so take only one of each set of identical failures.
+        select distinct on (a.stack collate "C", a.message collate "C", a.error_type, a.outcome, a.detail ->> 'rdq_cause', t.handler)
+          t.handler, a::rdq.attempt as attempt
+        from rdq.due d
+        join rdq.task t on t.id = d.task_id
+        cross join lateral rdq._causing_attempt(d.task_id, d.life) a
+        where d.queue = _cause_names.queue collate "C" and d.has_history
+      ) k
+    ) k (prints, ids)
+    cross join lateral rdq._fold_each(k.prints, k.ids) a
+  );
+end
+$$;
+
+-- Returns the cause of each fingerprint in a queue, by folding them all together: up to 10,000 fingerprints of its dead
+-- letters, and the given ones, usually of its retrying tasks. task_ids has a task for each given fingerprint.
+-- families has results of _family(). Unless it is null, the dead letters of other families are not folded.
+create or replace function rdq._members(queue text, fingerprints text[], task_ids uuid[], families text[])
+returns table (fingerprint text, cause text, pattern text)
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  known record;
+begin
+  -- A loose index scan of dead_by_cause, which reads one dead letter for each fingerprint and reason.
+  with recursive hop (queue, fingerprint, reason, task_id) as (
+    select _members.queue collate "C", '' collate "C", '' collate "C", null::uuid
+    union all
+    select d.*
+    from hop h
+    cross join lateral (
+      select
+        d.queue, d.fingerprint, d.reason,
+        -- A fingerprint without a task is not folded, but keeps its place in the batches of _fold_each().
+        case when families is null or rdq._family(d.handler, d.error_type) = any (families) then d.task_id end
+      from rdq.dead d
+      where (d.queue, d.fingerprint, d.reason) > (h.queue, h.fingerprint, h.reason)
+      order by d.queue, d.fingerprint, d.reason
+      limit 1
+    ) d
+    where d.queue = h.queue
+  )
+  select array_agg(h.fingerprint) as prints, array_agg(h.task_id) as ids into known
+  from (select h.* from hop h where h.reason not in ('', 'CANCELLED') limit 10000) h;
+  return query select f.* from rdq._fold_each(known.prints || fingerprints, known.ids || task_ids) f;
+end
+$$;
+
+-- Returns one value for a handler and an error type. No cause spans two of these.
+create or replace function rdq._family(handler text, error_type text) returns text
+language sql stable
+return array[handler, error_type]::text collate "C";
+
+-- Does what _fold() does, but accepts repeated fingerprints, and more than 5,000, which it folds in batches.
+create or replace function rdq._fold_each(fingerprints text[], task_ids uuid[])
+returns table (fingerprint text, cause text, pattern text)
+language plpgsql stable
+as $$
+begin
+  return query
+  select f.*
+  from (
+    select array_agg(t.fingerprint), array_agg(t.task_id)
+    from (
+      select t.*, row_number() over () % (1 + count(*) over () / 5000) as batch
+      from (select distinct on (1) t.fingerprint collate "C", t.task_id from unnest(fingerprints, task_ids) t (fingerprint, task_id) order by 1, 2) t
+    ) t
+    group by t.batch
+  ) t (prints, ids)
+  cross join lateral rdq._fold(t.prints, t.ids) f;
+end
+$$;
