@@ -97,6 +97,23 @@ SHAPES: Final = (
         recovering=0.8,
         down=0.2,
     ),
+    Shape(
+        "healthy",
+        seed=3,
+        skew=0.3,
+        states={
+            "succeeded": 70,
+            "dead": 1,
+            "exhausted": 1,
+            "retrying": 2,
+            "waiting": 6,
+            "scheduled": 20,
+        },
+        laned=0.9,
+        strict=0.5,
+        recovering=0.5,
+        down=0.002,
+    ),
 )
 
 
