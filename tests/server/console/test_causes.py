@@ -168,6 +168,23 @@ def test_the_link_of_a_folded_cause_shows_its_last_tenants(console: Api) -> None
         assert f"Dead letters {left}" in words(page)
 
 
+def test_a_folded_cause_is_resolved_only_as_far_as_its_fingerprints_are(console: Api) -> None:
+    incident = Incident(console.site, 0)
+    incident.hit_tenants(5, "PERMANENT")
+    name = incident.value("select cause from rdq.causes where queue = %s")
+    resolve = (
+        "select count(rdq.note_cause(queue, fingerprint, 'RESOLVED'))"
+        " from (select * from rdq.dead_letters where queue = %s order by fingerprint limit {}) d"
+    )
+    for resolved in (1, 5):
+        incident.value(resolve.format(resolved))
+        for path in ("/causes", f"/causes/{name}"):
+            shown = words(visitor(console, "viewer").get(f"{path}?queue={incident.queue}"))
+            assert "Resolved" in shown
+            parts = re.findall(r"Resolved for (.*?) fingerprints", shown)
+            assert parts == ([] if resolved == 5 else ["1 of 5"])
+
+
 def test_a_cause_without_dead_letters_has_a_page_under_each_of_its_names(console: Api) -> None:
     incident, viewer = Incident(console.site, 0), visitor(console, "viewer")
     incident.hit_tenants(6, "TRANSIENT")

@@ -58,9 +58,12 @@ async def described(page: Page, rows: list[Row], span: charts.Span) -> list[Row]
     for queue in sorted({row["queue"] for row in rows}):
         owners = {each: r for r in rows if r["queue"] == queue for each in r["fingerprints"]}
         which: Row = {"queue": queue, "fingerprints": list(owners), "max_rows": 10_000}
-        for note in reversed(await page.rows(query("cause_notes", **which))):
-            owners[note["fingerprint"]]["note"] = note
-        for each in await recovery.of_causes(page, queue, [r for r in rows if r["queue"] == queue]):
+        in_queue = [row for row in rows if row["queue"] == queue]
+        notes = await page.rows(query("cause_notes", **which))
+        for row in in_queue:
+            own = [note for note in notes if owners[note["fingerprint"]] is row]
+            row["note"] = _latest_note(own, len(row["fingerprints"]))
+        for each in await recovery.of_causes(page, queue, in_queue):
             owners[each["fingerprint"]]["recoveries"].append(each)
         deaths = filtered(
             "dead_letter_trends",
@@ -74,6 +77,12 @@ async def described(page: Page, rows: list[Row], span: charts.Span) -> list[Row]
             counts = [a + b for a, b in zip(before, trend["counts"], strict=True)]
             row["trend"] = {**trend, "counts": counts, "growing": row["growing"]}
     return rows
+
+
+def _latest_note(notes: list[Row], parts: int) -> Row:
+    """Return the first note on a cause's fingerprints, if any, with how many are `resolved`."""
+    resolved = sum(note["state"] == "RESOLVED" for note in notes)
+    return notes[0] | {"resolved": resolved, "parts": parts} if notes else {}
 
 
 async def cause(page: Page) -> View | Response:
@@ -216,7 +225,7 @@ async def _dead(page: Page, filters: Row, members: Row, known: Row, seen_in: set
         "timeline": await charts.by_version(page, span),
         "deaths": deaths,
         "ran": ran,
-        "note": next(iter(notes), {}),
+        "note": _latest_note(notes, len(fingerprints)),
         "runners": alive,
         "sources": [source for source in sources if source["queue"] in queues],
         "paused": [row["queue"] for row in paused],
